@@ -36,7 +36,7 @@ inputs:
     default: chaos-results
   python-version:
     description: The Python version to use.
-    default: "3.13"
+    default: "3.15"
 runs:
   using: composite
   steps:

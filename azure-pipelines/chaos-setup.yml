@@ -6,7 +6,7 @@ steps:
     persistCredentials: "false"
     fetchDepth: ${{ parameters.fetchDepth }}
   - task: UsePythonVersion@0
-    inputs: {versionSpec: "3.13"}
+    inputs: {versionSpec: "3.15"}
   - bash: |
       set -euo pipefail
       python -m pip install --disable-pip-version-check --require-hashes --requirement requirements/lab.txt

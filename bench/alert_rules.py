@@ -4,8 +4,6 @@ The rules have the shapes of those in the etcd mixin. The leader is killed while
 Usage: alert_rules.py [--seconds N] [--out FOLDER]. Needs `etcd` on PATH. Asserts nothing.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import resource

@@ -5,8 +5,6 @@ naive result is the first second from which the query is good again. The table a
 derives from the raw samples. ``--write`` updates the documentation.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass

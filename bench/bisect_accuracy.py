@@ -1,10 +1,8 @@
 """Measure the accuracy and cost of `bisect` against `git bisect run` and git-bayesect, and those of `compare`.
 
-It prints the figures in ``docs/background/accuracy.md``. All tools get the same seeded histories. It needs the package git-bayesect, and
-takes about ten minutes. Arguments select kinds of history.
+It prints the figures in ``docs/background/accuracy.md``. All tools get the same seeded histories. It needs the package
+git-bayesect, and takes about ten minutes. Arguments select kinds of history.
 """
-
-from __future__ import annotations
 
 import random
 import sys

@@ -6,8 +6,6 @@
 Each run is one ``meshkit-chaos run`` command with its default retries. It needs etcd on the PATH, as from the ``lab`` extra.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -6,8 +6,6 @@ shows how each tool exits when a run proves nothing, fails or is interrupted, an
 The time of meshkit-chaos includes starting and removing the member, whereas the Chaos Toolkit gets a running one. Linux only.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -90,7 +88,7 @@ def answers(port: int) -> bool:
     try:
         with urlopen(f"http://127.0.0.1:{port}/", timeout=1) as answer:
             return bool(answer.status == 200)
-    except (URLError, OSError):
+    except URLError, OSError:
         return False
 
 

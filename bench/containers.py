@@ -4,8 +4,6 @@ It needs Docker and the image of examples/etcd/compose.yaml. ``python bench/cont
 project, alternating with plain Compose. ``kinds`` runs scenarios of the etcd pack on each kind of environment.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import statistics

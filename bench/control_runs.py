@@ -4,8 +4,6 @@
 the same on every machine. It takes a few minutes.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 import tempfile

@@ -7,8 +7,6 @@ shows the gate's decision then waits for it.
 """
 
 # ruff: noqa: E402  # the tests' folders come first
-from __future__ import annotations
-
 import argparse
 import contextlib
 import gc

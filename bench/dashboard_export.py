@@ -5,8 +5,6 @@ and one invocation in ten fails. All invocations are indexed, and about as many 
 """
 # ruff: noqa: E402  # the tests' folders come first
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -3,8 +3,6 @@
 The simulated system runs in virtual time, so all the wall time is overhead.
 """
 
-from __future__ import annotations
-
 import resource
 import sys
 import tempfile

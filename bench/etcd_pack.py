@@ -5,8 +5,6 @@ by side. PROGRAM is another ``meshkit-chaos`` for the single runs, such as a rel
 recovery times can be compared. The machine should be idle.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -4,8 +4,6 @@
 runs.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from statistics import median

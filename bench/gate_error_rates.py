@@ -1,10 +1,8 @@
 """Simulate how often the gate's comparisons block an unchanged build, and how often they detect a worse one.
 
-``--write`` updates the tables in ``docs/background/accuracy.md``. Every history is seeded, so the tables are the same on every machine. It
-takes about a minute.
+``--write`` updates the tables in ``docs/background/accuracy.md``. Every history is seeded, so the tables are the same on every
+machine. It takes about a minute.
 """
-
-from __future__ import annotations
 
 import random
 import sys

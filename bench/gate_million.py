@@ -3,8 +3,6 @@
 ``python bench/gate_million.py [RESULTS] [FOLDER]`` fills FOLDER as ``history_million.py`` does, or reuses it.
 """
 
-from __future__ import annotations
-
 import statistics
 import sys
 import tempfile

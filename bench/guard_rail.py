@@ -4,8 +4,6 @@ Each run uses three real processes, and kills one for longer than the guard rail
 the number of runs, which take about two seconds each. The default is 30.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import io

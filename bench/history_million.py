@@ -4,8 +4,6 @@
 and one objective each. FOLDER is temporary by default.
 """
 
-from __future__ import annotations
-
 import random
 import sqlite3
 import statistics

@@ -1,10 +1,8 @@
 """Simulate what repeats, nightly runs and the gate detect in a cyclic system, with and without random injection offsets.
 
-``--write`` updates the tables in ``docs/background/accuracy.md``. Every system is seeded, so the tables are the same on every machine. It
-takes about a minute.
+``--write`` updates the tables in ``docs/background/accuracy.md``. Every system is seeded, so the tables are the same on every
+machine. It takes about a minute.
 """
-
-from __future__ import annotations
 
 import random
 import sys

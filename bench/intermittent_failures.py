@@ -5,8 +5,6 @@ a crash, the system has no leader until the lease has expired and a member notic
 dashboard's real change detection and by the real gate.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Sequence

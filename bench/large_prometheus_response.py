@@ -7,8 +7,6 @@ the script also measures the standard library's JSON decoder, the ``floor`` of o
 1 s and 300 MB. ``--python PATH`` names an interpreter that already has the client.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json
@@ -54,7 +52,7 @@ def peak_memory_mb() -> float:
     try:
         status = Path("/proc/self/status").read_text(encoding="ascii")
         return int(status.split("VmHWM:")[1].split()[0]) / 1000
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1000
 
 

@@ -1,7 +1,5 @@
 """Measure the CPU time of lint for a file with many scenarios, compared with the YAML library alone."""
 
-from __future__ import annotations
-
 import sys
 import time
 from importlib.resources import files

@@ -3,8 +3,6 @@
 Memory is the peak of the process so far, including the interpreter.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

@@ -4,8 +4,6 @@ Each packet carries its send time. Both ends are sockets of this process inside 
 both. The results depend on the machine's load.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import math

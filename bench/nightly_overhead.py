@@ -5,8 +5,6 @@ loopback. Every bundle is a copy of one real run of the demo's three passing etc
 announcement, two decisions and a summary. On one night in fifty, one cluster fails.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

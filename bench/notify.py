@@ -5,8 +5,6 @@ send`` in a thread, with its own connection. PostgreSQL (Debian's postgresql) sy
 stores 1 MB of evidence in SeaweedFS. The tracker and the chat are the tests' fakes. The script fails if a message is lost.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import itertools

@@ -3,8 +3,6 @@
 Usage: page_server.py PORT FOLDER. It announces itself with the file FOLDER/PORT.port.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import socket

@@ -7,8 +7,6 @@ It needs root, and Debian's PostgreSQL. A run's pause is its longest time withou
 request that the crash made fail.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

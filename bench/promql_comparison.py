@@ -4,8 +4,6 @@ It needs ``prometheus`` on PATH. ``python bench/promql_comparison.py [SERIES] [S
 samples.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 import time

@@ -44,7 +44,7 @@ async def serve(port: int) -> None:
                 for _ in range(size // len(chunk)):
                     writer.write(chunk)
                     await writer.drain()
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             writer.close()
 
     await (await asyncio.start_server(answer, "127.0.0.1", port, backlog=1024)).serve_forever()

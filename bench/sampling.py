@@ -1,7 +1,5 @@
 """Measure how fast metrics pages are parsed, and how many scrapes per second are possible over loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time
@@ -50,7 +48,7 @@ async def _serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, bod
     try:
         while await reader.readuntil(b"\r\n\r\n"):
             writer.write(head + body)
-    except (asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
+    except asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError:
         writer.close()
 
 

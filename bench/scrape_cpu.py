@@ -3,8 +3,6 @@
 Usage: scrape_cpu.py [--seconds N] [MEMBERS...]. Needs `etcd` and `prometheus` on PATH. Asserts nothing.
 """
 
-from __future__ import annotations
-
 import argparse
 import gzip
 import json

@@ -3,8 +3,6 @@
 It uses the interpreter that runs it and the installed package. The target for interactive commands is half a second of CPU.
 """
 
-from __future__ import annotations
-
 import argparse
 import resource
 import shutil

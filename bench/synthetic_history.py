@@ -4,8 +4,6 @@ The rows are yielded by table, one night at a time, so that a database can be fi
 in a hundred have started to fail, some are flaky, some results are marked as invalid, and a few are lost.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Iterator

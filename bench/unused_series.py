@@ -3,8 +3,6 @@
 Usage: unused_series.py [--seconds N] [--series N]. Asserts nothing.
 """
 
-from __future__ import annotations
-
 import argparse
 import resource
 import subprocess

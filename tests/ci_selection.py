@@ -1,7 +1,5 @@
 """Which cases ``make test`` and CI run, and which tests CI may retry. ``make nightly`` runs everything."""
 
-from __future__ import annotations
-
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

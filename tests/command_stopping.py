@@ -1,7 +1,5 @@
 """Helpers that send SIGSTOP to a command and to the process of its current run."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Configuration for all tests: deterministic property tests, golden files, and skips that count as failures in CI."""
 
-from __future__ import annotations
-
 import fcntl
 import gc
 import os

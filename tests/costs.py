@@ -4,8 +4,6 @@ CPU time covers the worker and every process that was waited for. It excludes co
 killed runner.
 """
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Generator

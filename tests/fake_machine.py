@@ -4,8 +4,6 @@ The script gives the shares of CPU time that the members and other processes use
 reports the metrics that the kernel of such a machine would.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

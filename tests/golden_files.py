@@ -1,7 +1,5 @@
 """Golden files hold the expected wording. ``make golden`` rewrites them; review the difference before you commit it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

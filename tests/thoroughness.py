@@ -3,18 +3,13 @@
 The examples are the same each time.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 THOROUGH: Final = "MESHKIT_CHAOS_THOROUGH"
 """Set it to ``sample`` for CI's share, and to anything else for all examples."""
 _LEAST: Final = 3
-
-
-T = TypeVar("T")
 
 
 def thorough() -> bool:
@@ -28,6 +23,6 @@ def examples(full_count: int) -> int:
     return min(full_count, max(_LEAST, full_count // one_in))
 
 
-def sample_cases(cases: Iterable[T]) -> list[T]:
+def sample_cases[T](cases: Iterable[T]) -> list[T]:
     """Return every third case of a table of similar, expensive cases, or all cases in a thorough run."""
     return list(cases)[:: 1 if thorough() else 3]

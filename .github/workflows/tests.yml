@@ -15,9 +15,6 @@ jobs:
     if: github.event_name == 'pull_request'
     runs-on: ubuntu-24.04
     timeout-minutes: 45
-    strategy:
-      matrix:
-        python: ["3.11", "3.13"]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -25,7 +22,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with:
-          python-version: ${{ matrix.python }}
+          python-version: "3.15"
       - run: make test
 
   nightly:
@@ -39,7 +36,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       # A test is skipped if its server is missing. .ci/run lists the packages for all of them.
       - run: sudo apt-get update && sudo apt-get install -y prometheus prometheus-alertmanager postgresql redis-sentinel faketime
       - run: make .venv/.ci && PATH="$PATH:$CONDA/bin" .ci/programs .venv --nightly

@@ -28,7 +28,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: node
-          image: python:3.13-slim
+          image: python:3.15-slim
           command: [python3, /code/meshkit_stand_in.py]
           env:
             - {name: MESH_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -59,7 +59,7 @@ spec:
       terminationGracePeriodSeconds: 2
       containers:
         - name: leases
-          image: python:3.13-slim
+          image: python:3.15-slim
           command: [python3, /code/lease_store.py, 0.0.0.0, "7000", /data/leases.json]
           ports: [{name: main, containerPort: 7000}]
           readinessProbe: {httpGet: {path: /, port: main}, periodSeconds: 2}

@@ -5,8 +5,6 @@ its indicator is drawn as the report draws it, in the report's colours. Above it
 rounds (the record has them). Equal code gives equal bytes, so ``generate.py --check`` notices a picture that is out of date.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

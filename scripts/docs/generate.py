@@ -5,8 +5,6 @@ drawings of simulated runs below ``docs/pictures``. With ``--check`` it writes n
 what would be written. A test calls ``stale``.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re
@@ -78,7 +76,7 @@ The [category](exit-codes.md#error-categories) says who can fix it.
 | `MESHKIT_CHAOS_HISTORY` | The default for `--history`. |
 | `MESHKIT_CHAOS_ARTIFACTS` | The default for `--artifacts`. |
 | `AWS_ENDPOINT`, `AWS_REGION`, `AWS_ACCESS_KEY_ID`, … | Settings for `s3://` URLs. Without TLS, set `AWS_ALLOW_HTTP=true`. |
-| `MESHKIT_CHAOS_MACHINE` | If `ignored`, failures count even on [a busy machine](../measure/measuring.md#run-on-a-busy-machine). |
+| `MESHKIT_CHAOS_MACHINE` | If `ignored`, failures count on [a busy machine](../measure/measuring.md#run-on-a-busy-machine). |
 | `MESHKIT_CHAOS_LFS` | If `download`, `bisect` and `compare` download missing Git LFS objects. The default is `local`. |
 | `MESHKIT_CHAOS_TRACEBACK` | If set, an internal error prints its traceback. |
 """
@@ -171,8 +169,8 @@ The verdict is computed only from the journal and the metric samples that the ru
 * If there is no `run.finished`, the run crashed. Only `recover` writes after that event, beginning with `writer.changed`.
 * Sample blocks are stored in `samples/`. A block's name is the first 32 hex digits of its SHA-256, and is recorded in
   `samples.flushed`.
-* Samples from the source `(machine)` describe the [load on the machine](../measure/measuring.md#run-on-a-busy-machine) that runs the
-  members. Older readers ignore them.
+* Samples from the source `(machine)` describe the [load on the machine](../measure/measuring.md#run-on-a-busy-machine)
+  that runs the members. Older readers ignore them.
 """
 
 
@@ -358,8 +356,8 @@ Prometheus 3, a range excludes a sample exactly at its start. The tests in `test
 Prometheus 2.42 on generated queries, using that version's rule for ranges. As in Prometheus, it is an error if two series get
 the same labels inside a subquery, even at different steps.
 
-`time()` and `timestamp()` return Unix time. [PromQL queries and alerts](../measure/queries.md) explains labels, alert expressions, and
-the two cases in which a result is stricter than in Prometheus.
+`time()` and `timestamp()` return Unix time. [PromQL queries and alerts](../measure/queries.md) explains labels, alert
+expressions, and the two cases in which a result is stricter than in Prometheus.
 
 An indicator must be a single number. If a query returns no series, several series or NaN, the sample is *unknown*, and an
 unknown sample never counts as good. A sample is also unknown if one of the query's input series is NaN or has disappeared, even
@@ -407,7 +405,7 @@ _EXIT_CODES: Final = """# Exit codes
 |---|---|---|
 | 0 | Every required scenario passed. | Continue. |
 | 1 | An objective (SLO) was missed. | Open the report. |
-| 2 | A scenario was inconclusive, invalid or not run, or none was selected. | See [troubleshooting](../start/troubleshooting.md). |
+| 2 | A scenario was inconclusive, invalid or not run, or none was selected. | [Troubleshoot](../start/troubleshooting.md). |
 | 3 | An environment was left dirty: a fault may still be active. | Run the `meshkit-chaos recover` command in the message. |
 | 4 | The command line or an input file is invalid. Nothing was started. | Fix the input. |
 | 5 | An internal error occurred. | Set `MESHKIT_CHAOS_TRACEBACK=1`, and report the bug. |

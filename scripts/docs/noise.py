@@ -5,8 +5,6 @@ them is decided by ``meshkit_chaos.notify``, the gate by ``meshkit_chaos.gate``,
 channels are not there: what is due is delivered at once.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator

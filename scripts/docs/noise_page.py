@@ -1,6 +1,4 @@
-"""What each person of ``noise.py`` received, counted beside a message on every failure: a part of ``docs/follow-up/notifications.md``."""
-
-from __future__ import annotations
+"""Generate the table in the notifications guide that counts the messages that each person of ``noise.py`` received."""
 
 from collections import Counter
 from pathlib import Path

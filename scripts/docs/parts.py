@@ -1,7 +1,5 @@
 """Read and replace the generated part of a page, which lies between two markers."""
 
-from __future__ import annotations
-
 
 def part(page: str, maker: str) -> str:
     """Return the part of the page that the script ``maker``, such as ``bench/bias_table.py``, generated."""

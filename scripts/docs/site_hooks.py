@@ -1,7 +1,5 @@
 """MkDocs hooks that turn the Markdown files, which are written for browsing the repository, into a self-contained site."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from pathlib import Path

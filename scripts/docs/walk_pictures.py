@@ -4,8 +4,6 @@
 ``docs/pictures/dashboard-walk-*.png``. Refuses a picture that is too large for a page of text. Needs the program chromium.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

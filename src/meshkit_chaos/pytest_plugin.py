@@ -3,8 +3,6 @@
 pytest loads this module in every project that has the package installed, so the API is imported only when a fixture is used.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 from collections.abc import Callable, Iterator

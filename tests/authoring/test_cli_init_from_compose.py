@@ -1,7 +1,5 @@
 """Tests for the guesses and errors of ``init --from``. They run the real Compose, and need no Engine."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """The guesses and errors of ``init --from KIND/NAME``. These tests need no cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for `demo --history` with only its newest nightly runs. `tests/docs` covers all ninety."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

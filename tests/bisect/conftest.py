@@ -1,7 +1,5 @@
 """Provides a test repository."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A fake of GitHub's REST API for pull requests and their comments, as documented. It rejects any other request."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from typing import Any

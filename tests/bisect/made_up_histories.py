@@ -1,7 +1,5 @@
 """Synthetic commit histories with a planted bad commit, and helpers that run whole searches and comparisons on them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Collection
 from dataclasses import dataclass

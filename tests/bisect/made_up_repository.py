@@ -4,8 +4,6 @@
 one of which makes PERCENT per cent of runs fail.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

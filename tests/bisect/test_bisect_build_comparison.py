@@ -1,7 +1,5 @@
 """Tests for the comparison of two builds: its conclusions and its error rates."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Git LFS files and private submodules in a checkout whose server rejects every request."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for ``bisect`` and ``compare`` on real repositories: what is built, which YAML files apply, and what is rejected."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Tests for repositories with old branches, changing builds, submodules and uncommitted work."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for ``bisect`` and ``compare`` on a project of several Python files, in different layouts."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import venv

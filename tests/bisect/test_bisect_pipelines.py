@@ -1,7 +1,5 @@
 """Tests the jobs from ``pipelines init --bisect --compare``: their permissions, and their scripts on a real system."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

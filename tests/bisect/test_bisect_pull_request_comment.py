@@ -1,7 +1,5 @@
 """Tests for the comment on a pull request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

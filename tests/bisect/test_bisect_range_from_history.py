@@ -1,7 +1,5 @@
 """Tests for the commit range, objective and injection offsets that a search takes from the history."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

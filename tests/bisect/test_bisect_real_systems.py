@@ -3,8 +3,6 @@
 ``MESHKIT_CHAOS_BISECTIONS=all`` adds twelve searches, which take about half an hour.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shlex

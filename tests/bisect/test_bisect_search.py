@@ -1,7 +1,5 @@
 """Tests whole searches on synthetic histories: the planted commit is found, and unusual cases are reported accurately."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable

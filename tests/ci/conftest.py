@@ -1,7 +1,5 @@
 """Fixtures for the tests of the `ci` commands and the project file."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Commands and project settings for tests that record runs and follow the gate's advice."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import tempfile

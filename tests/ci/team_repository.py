@@ -1,7 +1,5 @@
 """A repository from `init --simulated` with an origin, in whose shallow clones tests run `ci` commands."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

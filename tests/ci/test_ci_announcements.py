@@ -1,7 +1,5 @@
 """Tests of the runs that `ci start` announces, and of the gate while their results are missing."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """The code under test gets neither the job's tokens nor a privilege that its scenarios do not need."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

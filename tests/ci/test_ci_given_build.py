@@ -1,7 +1,5 @@
 """Tests of `ci run --build`, which tests another commit than the pipeline's from a shallow clone."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

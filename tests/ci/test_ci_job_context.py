@@ -1,7 +1,5 @@
 """Tests that the commit, branch, trigger and run URL are detected from each platform's documented variables."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

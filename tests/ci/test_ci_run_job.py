@@ -1,7 +1,5 @@
 """Tests of `ci run`, `ci recover` and `ci check` on a simulated system."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

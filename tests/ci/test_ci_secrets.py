@@ -1,7 +1,5 @@
 """A different undeclared secret is planted in each place, and every byte that the nightly jobs store or send is searched."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import io

@@ -1,7 +1,5 @@
 """Tests of the series of passes that `ci start` looks up and `ci run` runs after a fix."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`ci run --sudo` as a user who is not root, with the real sudo. Its rules exist only in the test's mount namespace."""
 
-from __future__ import annotations
-
 import json
 import os
 import pwd

@@ -1,7 +1,5 @@
 """Tests of `ci report`, `ci gate` and `ci notify`, with the history in a branch of a real git repository."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests that the gate keeps environments and projects apart, and that its commands then open it."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of which runs the gate compares with earlier releases."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

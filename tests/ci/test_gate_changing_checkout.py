@@ -1,7 +1,5 @@
 """Tests for the gate when the checkout changes during a labelled run, or members read it in place."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that the suggested overrides release a slow build under each combination of policy options."""
 
-from __future__ import annotations
-
 import shlex
 from itertools import pairwise
 from pathlib import Path

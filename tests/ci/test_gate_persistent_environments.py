@@ -1,7 +1,5 @@
 """Tests that the gate credits a run on an environment from `env up` only to the commit that its members run."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for the gate on a system whose members use two source directories, without a build step."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the gate credits an upgrade to a commit only if that commit was the new version."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

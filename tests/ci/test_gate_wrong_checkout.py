@@ -1,7 +1,5 @@
 """Tests that a run proves nothing about a build if it uses the files or binaries of another commit."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import subprocess

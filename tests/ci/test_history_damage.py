@@ -1,7 +1,5 @@
 """Damage to a shared history never opens the gate or silences a failure, and ``history repair`` ends it."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from random import Random

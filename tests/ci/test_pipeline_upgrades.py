@@ -1,7 +1,5 @@
 """Tests that running `pipelines init` again shows the difference and loses nothing silently."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 import tomllib

@@ -1,7 +1,5 @@
 """Tests that commands find the project file, take their defaults from it, and are granted nothing by it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

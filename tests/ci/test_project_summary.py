@@ -1,7 +1,5 @@
 """Tests of the nightly summary of a project whose jobs did not all run."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 A member is up while its file exists.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshkit_chaos.base.clock import SystemClock, boot_id, ulid

@@ -1,7 +1,5 @@
 """Tests that CI agents never run untrusted console text as a command, and that intended commands still work."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Alerts from rule files, and queries that are too slow for a run, with the real engine in virtual time."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Alert expressions, Unix time and target labels through the commands, with the real engine in virtual time."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

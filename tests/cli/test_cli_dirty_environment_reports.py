@@ -1,7 +1,5 @@
 """Tests that every report of a run that could not restore the system says so, with the action's last output."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Tests that an unset variable in ``--subject commit=$COMMIT`` is rejected."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

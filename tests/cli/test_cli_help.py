@@ -1,7 +1,5 @@
 """Tests for the help of every command, and for the suggestions for misspelt commands."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import click

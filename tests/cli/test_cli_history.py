@@ -1,7 +1,5 @@
 """Tests for the history commands: their output, and their consistency with each other."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for ``init``: its files work immediately, and nothing is overwritten."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

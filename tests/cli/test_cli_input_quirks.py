@@ -1,7 +1,5 @@
 """Tests for files as people save, paste and type them: they work, or the error names the real cause and a working fix."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

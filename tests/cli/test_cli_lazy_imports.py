@@ -1,7 +1,5 @@
 """Tests that interactive commands import only what they need, because imports dominate their run time."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for ``lint`` against the metrics that a target exports, from a saved page or a live URL."""
 
-from __future__ import annotations
-
 import http.server
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that `plan` and `doctor` report how many members this machine can handle, before a run overloads it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

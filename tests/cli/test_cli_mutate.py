@@ -1,7 +1,5 @@
 """Tests for ``mutate``, which distorts stored runs to check that objectives notice."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for ``new``, which appends a scenario and verified tests while preserving the existing text."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that operating system errors are reported with the path and a hint, and not as internal errors."""
 
-from __future__ import annotations
-
 import errno
 import os
 import ssl

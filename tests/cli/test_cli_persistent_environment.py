@@ -1,7 +1,5 @@
 """Tests for persistent environments: leases, quarantine and recovery. The members are minimal real processes."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

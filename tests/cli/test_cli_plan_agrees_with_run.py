@@ -1,7 +1,5 @@
 """If `run` would refuse a scenario for a reason that is known beforehand, `plan` reports it too."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Tests for the lists of the system and the test that ``plan`` shows."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for the probe that reads a platform's health status. Real platforms are covered with the starter scenarios."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for re-evaluation: the same record gives the same bytes, and what-ifs are marked and never saved."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

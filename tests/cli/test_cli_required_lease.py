@@ -1,7 +1,5 @@
 """Tests for a shared environment that requires a lease, which also carries its dirty state to other machines."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for ``rule``, which explains lint rules."""
 
-from __future__ import annotations
-
 import pytest
 from in_process_cli import command
 

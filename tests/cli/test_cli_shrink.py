@@ -1,7 +1,5 @@
 """Tests for the ``shrink`` command, on a simulated system with planted weaknesses, in virtual time."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

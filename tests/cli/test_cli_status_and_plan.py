@@ -1,7 +1,5 @@
 """Regression tests for `env status`, `plan` and `--wait`, which users consult before and after a run."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for the ``test`` command: its exit codes and its text, JSON and JUnit output."""
 
-from __future__ import annotations
-
 import signal
 import xml.etree.ElementTree as ET
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that ``test`` sweeps the injection offset if leadership uses a lease, and reports what one lucky offset hides."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a scenario which does not fit the environment blocks only the commands that select it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a watchdog retries a failed rollback, and that `env status` shows this."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

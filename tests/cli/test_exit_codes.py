@@ -1,7 +1,5 @@
 """Tests every command's exit codes: 0 pass, 1 fail, 2 undecided, 3 dirty, 4 usage or file error, 5 internal error."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

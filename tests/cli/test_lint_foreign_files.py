@@ -1,7 +1,5 @@
 """Tests for ``lint *.yaml`` when the glob also matches the files of other tools."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

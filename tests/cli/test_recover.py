@@ -1,7 +1,5 @@
 """Tests that ``recover`` restores an attached environment from whatever state is left, or explains what to do."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 from pathlib import Path

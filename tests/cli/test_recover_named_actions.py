@@ -1,7 +1,5 @@
 """Tests that ``recover`` reverts a named action that a crashed run left active in an attached environment."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A new fault is covered through its ``example``. ``PARAMETERS`` replaces examples
 survive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The conformance kit on what we ship: every environment, and every fault kind of the catalogue on a mesh that can feel it."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator, Coroutine, Iterator

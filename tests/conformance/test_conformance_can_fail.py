@@ -1,7 +1,5 @@
 """Tests that the conformance kit can fail: each deliberately broken environment or fault fails the expected check."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace

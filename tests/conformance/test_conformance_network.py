@@ -1,7 +1,5 @@
 """Conformance checks on real network links, with members in an isolated network that send traffic constantly."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

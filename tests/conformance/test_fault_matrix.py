@@ -1,7 +1,5 @@
 """Tests that every fault takes effect and is reverted, alone and together with every other fault on the same member."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

@@ -4,8 +4,6 @@ A monitored page records console errors, page errors, content security policy vi
 that leaves the dashboard. A pinned version of axe-core is downloaded from the npm registry.
 """
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import subprocess
@@ -16,8 +14,6 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
-
-from unpacking import untar
 
 AXE_PACKAGE: Final = ("axe-core@4.14.1", "29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c")
 AXE_RULE_TAGS: Final = ("wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice")
@@ -121,7 +117,7 @@ def download_axe_core(folder: Path) -> str:
     name, digest = AXE_PACKAGE
     subprocess.run([npm, "pack", "--silent", name], cwd=folder, check=True, capture_output=True, timeout=300)
     (packed,) = folder.glob("*.tgz")
-    untar(packed, folder)
+    shutil.unpack_archive(packed, folder)
     text = (folder / "package" / "axe.min.js").read_bytes()
     assert hashlib.sha256(text).hexdigest() == digest
     return text.decode()

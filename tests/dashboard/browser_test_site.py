@@ -5,8 +5,6 @@ There are flaky scenarios, a waiver, tickets, binaries and a gate log. Some name
 scripts. The newest nightly runs hold real evidence from runs in virtual time, and one run is in progress.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 The gate tests provide the builders for in-memory histories, and the history tests those for histories on disk.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path

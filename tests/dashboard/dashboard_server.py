@@ -1,7 +1,5 @@
 """Runs the real dashboard server in a thread on loopback, and provides an HTTP client for it."""
 
-from __future__ import annotations
-
 import http.client
 import threading
 from collections.abc import Iterator, Mapping

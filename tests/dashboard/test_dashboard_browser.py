@@ -1,7 +1,5 @@
 """Checks every page in a real browser, served and exported, at several sizes and in both colour schemes."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Browser tests for keyboard use, disabled JavaScript, printing, forced colours, time zones and live updates."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Tests that an export has a bounded size, shows the whole history, and works without evidence."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that concurrent or interrupted exports never leave a partial dashboard that looks complete."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

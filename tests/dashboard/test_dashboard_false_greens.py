@@ -1,7 +1,5 @@
 """Tests that no page, badge or table looks good when the evidence is missing or incomplete."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 

@@ -1,7 +1,5 @@
 """Tests for the links in an exported dashboard."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from urllib.parse import unquote

@@ -1,7 +1,5 @@
 """Tests for the pages of small histories: content, order, escaping and export."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that a page's content security policy allows its own style and script by digest."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

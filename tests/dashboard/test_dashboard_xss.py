@@ -2,8 +2,6 @@
 becomes markup.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

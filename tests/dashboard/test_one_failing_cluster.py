@@ -1,7 +1,5 @@
 """Tests that the gate, the pages and bisect all report one failing cluster, even if other clusters pass after it."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

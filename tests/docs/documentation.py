@@ -1,7 +1,5 @@
 """Helpers for the documentation tests: pages, links and fenced code blocks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Follows "Adding a page to the dashboard" and "Adding a channel" from CONTRIBUTING.md in a copy of the package."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

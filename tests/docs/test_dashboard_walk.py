@@ -3,8 +3,6 @@
 All ninety nightly runs are generated once, by the guide's own commands.
 """
 
-from __future__ import annotations
-
 import re
 from html.parser import HTMLParser
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that the documentation agrees with the program: generated pages are current and complete, and links work."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys
@@ -192,7 +190,9 @@ def test_complete_yaml_examples_lint_clean() -> None:
             packs = re.findall(r"\$ meshkit-chaos init --mesh ([\w-]+)", PAGES[name].text)
             bases = {file: text for pack in packs for file, text in find_pack(pack).read_files().items()}
             bases |= {one.file: one.text for page, one in saved if page == name}
-            load = partial(load, read_base={f"{name.rpartition("/")[0]}/{file}": text.encode() for file, text in bases.items()}.get)
+            load = partial(
+                load, read_base={f"{name.rpartition('/')[0]}/{file}": text.encode() for file, text in bases.items()}.get
+            )
         assert load(block.text.encode(), path=f"{name}:{block.line}").problems == ()
 
 

@@ -6,8 +6,6 @@ share a directory. ``console lab`` blocks need a real etcd. ``console slow`` blo
 ``test_dashboard_walk.py``.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

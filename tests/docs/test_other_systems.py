@@ -1,7 +1,5 @@
 """The tool on imitations of macOS, where everything but real runs works, and of Windows, where every command is rejected."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from pathlib import Path

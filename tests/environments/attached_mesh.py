@@ -6,8 +6,6 @@ before the action), ``lies``, ``breaks-ACTION`` and ``hangs``. While a file name
 but are not ready.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Tests for attached environments: operator commands inject faults, which are undone even if the runner dies."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -11,7 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from attached_mesh import Mesh, wait_for
@@ -33,8 +31,6 @@ from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.reader import read_record
 from meshkit_chaos.verdict.journal.record import Record
 
-T = TypeVar("T")
-
 
 @pytest.fixture
 def mesh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Mesh]:
@@ -54,7 +50,7 @@ def attach_mesh(mesh: Mesh) -> AttachedEnvironment:
     return AttachedEnvironment(state, environment_folder(mesh.name))
 
 
-def run_and_close(environment: AttachedEnvironment, work: Callable[[AttachedEnvironment], Coroutine[Any, Any, T]]) -> T:
+def run_and_close[T](environment: AttachedEnvironment, work: Callable[[AttachedEnvironment], Coroutine[Any, Any, T]]) -> T:
     """Run ``work`` on the environment, close the environment and return the result."""
 
     async def whole() -> T:

@@ -1,7 +1,5 @@
 """Tests for a full state disk: injected faults are still reverted, and nothing new is started."""
 
-from __future__ import annotations
-
 import os
 import signal
 import tempfile

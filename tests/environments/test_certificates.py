@@ -1,7 +1,5 @@
 """Tests for the certificates that a run issues and for certificate faults, on real TLS servers."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import stat

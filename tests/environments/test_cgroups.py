@@ -1,7 +1,5 @@
 """Tests for cgroup v1 and v2 on fake trees: where a cgroup may be created, and how members enter and leave it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for faults that target a child process of a supervised member, and for custom actions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

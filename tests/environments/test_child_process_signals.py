@@ -1,7 +1,5 @@
 """A fault on one process leaves none of its ancestors stopped."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Tests that planning rejects, by name, members whose clock cannot be changed, before any run starts."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests for the file that holds a member's clock offset: shifts add up, and a reset works on a full disk."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

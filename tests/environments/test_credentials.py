@@ -1,7 +1,5 @@
 """Tests of how undeclared credentials are recognised, masked and restored."""
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess

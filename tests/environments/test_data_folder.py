@@ -1,7 +1,5 @@
 """Tests for the members' data directory: it can always be removed after an interrupted creation or removal."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for draining before a stop: the member is asked to drain, awaited, and left running if it rejects that."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Tests for the output of ``env up``, ``env status`` and ``env down`` for healthy, degraded and failed environments."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for reading secrets, substituting them, and detecting and redacting them in any encoding."""
 
-from __future__ import annotations
-
 import base64
 import html
 import io

@@ -1,7 +1,5 @@
 """Tests for environment templates, state directories, the registry, port allocation and log collection."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import string

@@ -1,7 +1,5 @@
 """Tests for the time limits of helper processes, with real processes that are busy or hang."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Tests for paths into JSON responses, as used by HTTP checks and membership lists."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshkit_chaos.slo.json_path import ABSENT, dotted_key_hint, value_at

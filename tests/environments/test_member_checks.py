@@ -1,7 +1,5 @@
 """Tests for HTTP, TCP and command checks against real servers. A check never raises or outlasts its timeout."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import sys

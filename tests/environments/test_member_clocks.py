@@ -1,7 +1,5 @@
 """Tests for clock faults on real processes: the member gets the requested time, and the machine's after the revert."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

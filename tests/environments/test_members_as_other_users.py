@@ -1,7 +1,5 @@
 """Tests for members that run as another user: their groups, home, own directory and actions."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os
@@ -10,7 +8,6 @@ import shutil
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from virtual_runs import parse_test_environment
@@ -25,7 +22,6 @@ from meshkit_chaos.environments.kinds.process.users import account_to_switch_to,
 from meshkit_chaos.faults import Impose, Kill, MovedClock, Pause, Resume, Start, Stop
 from meshkit_chaos.slo import Duration
 
-T = TypeVar("T")
 USER = "daemon"
 SERVERS = """
 version: 1
@@ -45,7 +41,7 @@ SLEEP_DIGEST = hashlib.sha256(Path(str(shutil.which("sleep"))).read_bytes()).hex
 as_root = pytest.mark.skipif(bool(user_switch_unavailable_reason()), reason=f"needs root: {user_switch_unavailable_reason()}")
 
 
-def run_deployed(tmp_path: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
+def run_deployed[T](tmp_path: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
     """Deploy the environment, run ``work``, always tear down, and check that nothing is left."""
     environment = ProcessEnvironment.prepare(
         tmp_path / "environment",

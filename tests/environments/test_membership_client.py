@@ -1,7 +1,5 @@
 """Tests for adding and removing members through a mesh's API: any live member is queried, and rejections are retried."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """Tests for dependencies as real processes: they start first, can be targeted by name and are not members."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

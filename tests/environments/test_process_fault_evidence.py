@@ -1,7 +1,5 @@
 """Tests on real processes for evidence of limit and clock faults, restart fingerprints, leftovers and probes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

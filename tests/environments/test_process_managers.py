@@ -1,7 +1,5 @@
 """Tests for the built-in systemd and supervisord actions: a killed member stays down until it is started."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests for members as trivial real processes: finding them by marker, signalling, starting and stopping them."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os
@@ -12,7 +10,6 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from virtual_runs import parse_test_environment
@@ -24,7 +21,6 @@ from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironm
 from meshkit_chaos.environments.kinds.process.specs import find_binary
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
 
-T = TypeVar("T")
 SLEEPERS = """
 version: 1
 name: sleepers
@@ -49,7 +45,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., object
     """Return a function that deploys, runs ``work`` and always tears down. Member data goes under ``tmp_path``."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
-    def execute(work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SLEEPERS) -> T:
+    def execute[T](work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SLEEPERS) -> T:
         environment = prepare_environment(tmp_path, text)
 
         async def whole() -> T:

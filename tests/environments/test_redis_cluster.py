@@ -1,7 +1,5 @@
 """Tests with a real Redis Cluster, whose nodes are ready only after a one-shot ``redis-cli`` client has formed it."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for resource pressure on real processes: each limit is measured, and nothing remains after the revert."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """An undefined Azure Pipelines variable is not mistaken for a secret."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that clock faults disturb a simulated mesh with a leader lease, but not one with elections."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

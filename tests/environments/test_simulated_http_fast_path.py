@@ -1,7 +1,5 @@
 """Tests that the fast path for requests to a simulated mesh behaves like the full HTTP stack."""
 
-from __future__ import annotations
-
 import asyncio
 
 import httpx2

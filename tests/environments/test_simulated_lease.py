@@ -1,7 +1,5 @@
 """Tests for a simulated leader lease: the time without a leader depends on when the leader is lost."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

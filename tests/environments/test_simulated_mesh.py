@@ -1,7 +1,5 @@
 """Tests for the guarantees of the simulated leader-based mesh and of virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests that a member is not started again while a thread of its old process, stuck in disk I/O, still holds its port."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for the order in which members and clients start, with scripted readiness in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

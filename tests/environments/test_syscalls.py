@@ -1,7 +1,5 @@
 """Tests that the replacements for system calls missing from some Python builds behave like Python's own."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for how the output of a failed external tool is quoted in errors."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """Tests for members that cannot be inspected, like setuid programs: never reported as down or silently left running."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """Tests that every example passes lint and its scenario tests, and that its README lists each scenario."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

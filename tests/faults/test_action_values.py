@@ -1,7 +1,5 @@
 """Tests for actions as values: they round-trip through a record, and impossible link policies are rejected."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the fault catalogue: the actions of each fault, the members they affect, and the targets it rejects."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that misspelt fault names and parameter values get suggestions, and that every suggestion is valid."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests for the rules by which observations show that an injection took effect, using synthetic readings."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState, PacketCounts, ParameterValue, Reading

@@ -1,7 +1,5 @@
 """Network faults in one direction."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState

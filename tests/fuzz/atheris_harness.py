@@ -4,8 +4,6 @@ Run ``pip install atheris && python tests/fuzz/atheris_harness.py READER -max_to
 one of documents, journal, block, page or query. It stops at the first input that breaks the parser.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import zlib

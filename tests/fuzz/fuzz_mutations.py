@@ -4,8 +4,6 @@
 the parser. ``limit_cpu_time`` interrupts code that uses more than a second of CPU time.
 """
 
-from __future__ import annotations
-
 import contextlib
 import resource
 import signal

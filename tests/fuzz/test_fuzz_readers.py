@@ -1,7 +1,5 @@
 """Fuzzes every parser of external input: each returns a value or raises its own error, in bounded time and memory."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Builders of in-memory results, histories, policies and overrides for the gate tests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from meshkit_chaos.gate.decision.evaluate import evaluate_gate

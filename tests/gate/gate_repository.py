@@ -3,8 +3,6 @@
 Every ``gate check`` made through this module also asserts that the dashboard reaches the same decision.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -5,8 +5,6 @@
 ``python tests/gate/life_model.py 17`` prints the commands of one seed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

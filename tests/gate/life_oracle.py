@@ -3,8 +3,6 @@
 A scenario is identified by its *lineage*, a number that a rename does not change. All times are in seconds.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 HOUR, DAY = 3600, 86400

@@ -4,8 +4,6 @@ Every build must become releasable by following the gate's advice, which include
 ``python tests/gate/policy_model.py 0 200`` checks a range of seeds.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

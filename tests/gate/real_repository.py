@@ -1,7 +1,5 @@
 """A git repository with committed scenario files and ``origin/*`` refs, for tests of the gate commands."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path

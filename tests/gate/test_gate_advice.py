@@ -1,7 +1,5 @@
 """Tests that following the gate's advice opens the gate, also after failed nightly runs and with clusters."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Tests that the gate treats an edit of a base file as an edit of the environments that extend it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

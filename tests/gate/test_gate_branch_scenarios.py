@@ -1,7 +1,5 @@
 """Tests that a build must pass the scenarios of the protected branch that it belongs to, and no others."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

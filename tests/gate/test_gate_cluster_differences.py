@@ -1,7 +1,5 @@
 """Tests with clusters that differ: no cluster compensates for another, and the decision names the cluster that it means."""
 
-from __future__ import annotations
-
 import pytest
 from gate_builders import NOW, SUBJECT, make_decision, make_history, make_overrides, make_policy, make_result, make_run
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Tests that a requirement with a list of clusters needs a pass from each of them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of decisions and advice that combine results from several branches, scenario ids, clusters and jobs."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Tests of the gate commands as users and pipelines call them, with real runs, a real git repository and every exit code."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Tests that masked credentials change no gate decision, and that commands which act on a record get them back."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of ``match: digest`` with clients, dependencies and rebuilds."""
 
-from __future__ import annotations
-
 import pytest
 from gate_builders import SUBJECT, make_decision, make_history, make_policy, make_result, make_run
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Simulation tests that the gate's comparisons keep their stated false-alarm rates and have the power that they print."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 import sys

@@ -1,7 +1,5 @@
 """Tests of deliberate or accidental ways to open the gate without evidence. Each must be blocked or reported."""
 
-from __future__ import annotations
-
 import pytest
 from gate_builders import (
     COMMIT_POLICY,

@@ -1,7 +1,5 @@
 """Tests of the exact statistical tests against hand calculations, symmetry arguments and scipy."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import combinations
 from math import comb

@@ -1,7 +1,5 @@
 """Tests that a miss which a busy machine excused is not cleared by a lucky rerun."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import sqlite3

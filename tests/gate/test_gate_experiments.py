@@ -1,7 +1,5 @@
 """Tests that a developer's experiments with a scenario or with options are not held against a commit."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

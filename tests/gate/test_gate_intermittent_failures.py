@@ -1,7 +1,5 @@
 """Tests of defects that show only at some injection offsets: the gate stays closed until enough offsets have passed."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 import sys

@@ -1,7 +1,5 @@
 """Tests that an override can accept the failure of an interrupted run, once the build has run to completion."""
 
-from __future__ import annotations
-
 import pytest
 from gate_builders import HOUR, NOW, make_decision, make_history, make_overrides, make_result, make_run
 

@@ -1,7 +1,5 @@
 """Tests of objectives that cannot block a release: known failures, shadow mode and ``objectives``."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Tests of the gate's hash-chained log: tampering is detected, concurrent writers lose nothing, and torn lines are handled."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that losing, emptying or restoring the history index does not remove a failure."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of notifications in a real git repository: their commands work, links lead to the CI run, and builds stay separate."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Model-based tests that the gate follows its ten rules, and that its advice opens it."""
 
-from __future__ import annotations
-
 import pytest
 from life_model import check_seeds
 from policy_model import PolicyRepository

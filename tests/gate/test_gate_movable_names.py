@@ -1,7 +1,5 @@
 """Tests that a name that can move, such as a tag or branch, is never used as the identity of a build."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

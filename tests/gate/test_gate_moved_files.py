@@ -1,7 +1,5 @@
 """Tests of builds with two scenario files and two environments, which the default branch has since moved or renamed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

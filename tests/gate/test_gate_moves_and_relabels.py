@@ -1,7 +1,5 @@
 """Tests that moving a file, renaming a label or using an incomplete clone does not remove a requirement."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

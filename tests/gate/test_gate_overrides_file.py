@@ -1,7 +1,5 @@
 """Tests of appending to the overrides file: concurrent writers, and files that cannot be appended to."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from threading import Barrier

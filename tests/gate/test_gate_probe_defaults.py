@@ -1,7 +1,5 @@
 """The gate reads a probe's default ``need`` in the same way as the run did."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Property tests that worse or missing evidence never opens the gate."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from gate_builders import (

@@ -1,7 +1,5 @@
 """The gate compares an environment from a run's record with one that it loads from git."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

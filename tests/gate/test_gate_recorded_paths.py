@@ -1,7 +1,5 @@
 """Tests that the gate compares a run with the files in git, however the run named them."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of comparing a build with earlier releases: regressions are reported with numbers, and so is a lack of data."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of which edits to a scenario or environment count as relaxing it, covering the grammar key by key."""
 
-from __future__ import annotations
-
 from typing import Any, get_args, get_type_hints
 
 import pytest

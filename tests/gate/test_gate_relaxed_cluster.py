@@ -1,7 +1,5 @@
 """Tests that the gate checks for relaxed scenarios in each required cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

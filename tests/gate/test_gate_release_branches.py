@@ -1,7 +1,5 @@
 """Tests that the gate finds a build's release branch in git, and stays closed if it cannot."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of a decision in each output format: outcome first, escaped, within its size limit, and never green if blocked."""
 
-from __future__ import annotations
-
 import json
 import re
 from xml.etree import ElementTree as ET

@@ -1,7 +1,5 @@
 """Tests that one suggested command makes all the runs that a requirement's ``runs`` needs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the scenario files in git determine what is required, and that only reviewed branches set limits."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

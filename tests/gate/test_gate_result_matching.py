@@ -1,7 +1,5 @@
 """Tests of matching results to a build and class: a pass must match in every run, and a partial match keeps a failure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

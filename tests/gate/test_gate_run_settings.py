@@ -1,7 +1,5 @@
 """Tests that a pass must use the build's own settings, and that the suggested run supplies whatever else an old build needs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the gate and the dashboard follow the order of the commits, in whatever order a developer has run them."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

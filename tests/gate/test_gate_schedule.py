@@ -1,7 +1,5 @@
 """Tests of when a nightly run is due, and that a missing nightly run or an unexercised module closes the gate."""
 
-from __future__ import annotations
-
 import sys
 import zoneinfo
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests of the gate's self-test: all its bad cases block, and it detects a gate that lets some of them through."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

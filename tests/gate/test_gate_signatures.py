@@ -1,7 +1,5 @@
 """Tests of approvers' signatures, verified by the real OpenSSH with keys that are generated for the test."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that results of a simulated system are not evidence about a build, unless the policy explicitly accepts them."""
 
-from __future__ import annotations
-
 import pytest
 from gate_builders import COMMIT_POLICY, make_decision, make_history, make_invocation, make_policy, make_result, make_run
 

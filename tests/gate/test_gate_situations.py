@@ -1,7 +1,5 @@
 """Table-driven tests of the gate's decision, reason and exit code in each situation of ``situations.txt``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any

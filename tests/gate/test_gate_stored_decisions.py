@@ -1,7 +1,5 @@
 """Tests that decisions and overrides are kept in the history, where they count as renewals but never open the gate."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of which files make a pass count for a commit, and which commits share a failure (rules 3 and 5)."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that runs which tested less than required do not count, even if a later run tested everything."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

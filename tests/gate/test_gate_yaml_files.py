@@ -1,7 +1,5 @@
 """Tests of policy and override files: valid ones load, invalid ones are reported with a position, and the schemas agree."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

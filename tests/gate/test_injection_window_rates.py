@@ -1,7 +1,5 @@
 """Simulation tests of what an injection window detects, and that the documented figures match the simulation."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 import sys

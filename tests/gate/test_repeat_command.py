@@ -1,7 +1,5 @@
 """The reports show a command that repeats a run in the same environment."""
 
-from __future__ import annotations
-
 import html
 import re
 import shlex

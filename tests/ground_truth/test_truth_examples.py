@@ -1,7 +1,5 @@
 """Selected ground-truth cases with the verdict that a user expects. Each kind of source samples every 200 ms."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The verdicts of real runs match the ground truth, also when the runner is stalled with SIGSTOP."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

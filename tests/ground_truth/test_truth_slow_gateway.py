@@ -1,7 +1,5 @@
 """A slow gateway, such as the Docker Engine, delays injections and reverts but causes no wrong verdict. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The verdicts of whole runs in virtual time match the ground truth."""
 
-from __future__ import annotations
-
 import ast
 import math
 from dataclasses import replace
@@ -72,4 +70,4 @@ def test_the_oracle_shares_no_code_with_the_product() -> None:
         for node in tree.body
         if isinstance(node, ast.Import | ast.ImportFrom)
     }
-    assert imported <= {"__future__", "math", "collections.abc", "dataclasses", "itertools", "typing"}
+    assert imported <= {"math", "collections.abc", "dataclasses", "itertools", "typing"}

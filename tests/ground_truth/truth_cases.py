@@ -4,8 +4,6 @@ A case does not depend on the kind of environment. Its members are called ``MEMB
 with the gauge ``member_ok`` and the counter ``member_events_total``. All times are seconds.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Compare the verdicts of a finished run with the oracle, whether the run was virtual or real."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ This module imports nothing from the product. It restates the rules of ``docs/me
 ``docs/reference/evaluation.md`` for continuous time, without samples. All times are seconds on one clock.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 It also evaluates one recording rule. While it is stalled, it neither scrapes, nor evaluates, nor answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -7,8 +7,6 @@ To test another kind of environment, pass ``run_case`` a subclass of ``Director`
 called ``http``, and run ``truth_member.py`` with the shared directory mounted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

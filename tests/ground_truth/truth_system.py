@@ -3,8 +3,6 @@
 The engine, probes, checks, scraper and Prometheus reader that observe it are the product's own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import signal

@@ -4,8 +4,6 @@ python tests/ground_truth/truth_virtual.py 0 20000     checks a range of seeds
 python tests/ground_truth/truth_virtual.py 1234        explains one seed
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """Fixtures for the tests that ``.ci/guest`` runs. They change the machine, so they are not collected by default."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Runs every fault of local processes through the command line, as an ordinary user with the least privilege that it needs."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Runs shell steps as GitHub's and Azure's runners do: as an ordinary user with sudo, in a system service."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Follows the hints that a user gets on a machine that allows no isolated network."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

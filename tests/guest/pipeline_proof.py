@@ -1,7 +1,5 @@
 """Runs the commands of a generated GitHub job on an imitation of a hosted runner."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

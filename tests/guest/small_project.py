@@ -1,7 +1,5 @@
 """The files of a project whose members use every resource that a fault can limit."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterable, Mapping

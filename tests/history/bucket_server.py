@@ -1,7 +1,5 @@
 """A real S3-compatible server (SeaweedFS) with one bucket, run on loopback for tests."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Checks of a history with concurrent writers, shared by the SQLite and PostgreSQL tests."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

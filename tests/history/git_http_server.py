@@ -1,7 +1,5 @@
 """Serves git repositories over HTTP with the real `git http-backend`, to clients that send a token."""
 
-from __future__ import annotations
-
 import base64
 import os
 import subprocess

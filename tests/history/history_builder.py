@@ -4,8 +4,6 @@
 time, and ``simulate_crash`` truncates its journal. ``open_test_history`` opens a SQLite history in a directory.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import re

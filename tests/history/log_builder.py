@@ -3,8 +3,6 @@
 ``with_logs`` returns only the evidence. ``write_results_with_logs`` writes a full results directory, including the log files.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A real PostgreSQL server for tests, run by an unprivileged user on a Unix socket in a temporary directory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pwd

@@ -1,7 +1,5 @@
 """Tests against a real S3-compatible bucket: as a remote, as the artifact store, and with concurrent create-only writes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

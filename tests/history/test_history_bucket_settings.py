@@ -1,7 +1,5 @@
 """How the ``AWS_*`` variables configure a bucket. The endpoint and the keys are always set, so requests stay on loopback."""
 
-from __future__ import annotations
-
 import os
 import socket
 

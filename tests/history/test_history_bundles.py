@@ -1,7 +1,5 @@
 """Tests that evidence bundles are reproducible, and that archives which this program did not write are rejected (trap 28)."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import io

@@ -1,7 +1,5 @@
 """Tests that concurrent writers to one SQLite history lose nothing, duplicate nothing and leave nothing half written."""
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Tests of the history database: migrations, compatibility with other versions, and helpful errors."""
 
-from __future__ import annotations
-
 import sqlite3
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests that delivery records are transferred, merge in any order, and never go back from delivered to pending."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that facts about a run's binaries are stored in the history and compared with later builds."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

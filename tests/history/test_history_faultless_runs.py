@@ -1,7 +1,5 @@
 """Tests of how the history records runs that inject no fault."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from history_builder import all_results, evidence_of, make_variant, open_test_history, write_results_dir

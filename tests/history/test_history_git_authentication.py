@@ -1,7 +1,5 @@
 """A history branch on a server that requires a token, which a job can give to git in several ways."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What a history branch downloads from a real git server, and what it pushes."""
 
-from __future__ import annotations
-
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from random import Random

@@ -1,7 +1,5 @@
 """Tests that importing results is idempotent and order-independent, accepts updates, and rejects contradictions."""
 
-from __future__ import annotations
-
 import itertools
 import shutil
 from pathlib import Path

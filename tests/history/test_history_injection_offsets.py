@@ -1,7 +1,5 @@
 """Tests that injection offsets are stored, summarised across nightly runs, and grouped by injection window."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from history_builder import SPREAD, all_results, evidence_of, make_variant, open_test_history, write_results_dir

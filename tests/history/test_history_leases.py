@@ -1,7 +1,5 @@
 """Tests of leases: a single holder, a limited duration, and a fencing token that only increases."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that errors about history locations never contain a password."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

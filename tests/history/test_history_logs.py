@@ -1,7 +1,5 @@
 """Tests that member logs in the history are size-limited, separate from the evidence, and only those that a run collected."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that an unavailable database or bucket is retried for the configured time, and that a rejection is not retried."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

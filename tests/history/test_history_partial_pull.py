@@ -1,7 +1,5 @@
 """``history pull --passes-since`` skips old passes without changing what the gate and the notifications see."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests that a history in a real PostgreSQL behaves like one in SQLite, also with concurrent and killed writers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import closing

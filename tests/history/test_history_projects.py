@@ -1,7 +1,5 @@
 """Tests that projects which share a history or a remote never see each other's results or messages."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of pushing and pulling histories through a directory or a git branch, also with concurrent pushes."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

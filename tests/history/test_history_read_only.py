@@ -1,7 +1,5 @@
 """Tests of a history in a read-only directory, such as a mounted cache or another user's directory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile

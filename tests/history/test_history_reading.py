@@ -1,7 +1,5 @@
 """Tests that queries on the index return the same results as a simple filter over all values."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

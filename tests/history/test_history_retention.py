@@ -1,7 +1,5 @@
 """``history prune`` drops old bundles from every kind of history, and keeps their results for ever."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

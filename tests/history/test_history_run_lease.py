@@ -1,7 +1,5 @@
 """Tests of a run under a lease: rejected if the lease is held, recorded with its fencing token, and aborted if it is lost."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

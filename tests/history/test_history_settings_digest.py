@@ -1,7 +1,5 @@
 """Tests that a new binary counts as a new build, and not as a changed setting."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 from synthetic_run import SyntheticRun

@@ -1,7 +1,5 @@
 """Tests that the gate, the notifications, the dashboard and ``bisect`` name the same last good and first bad commits."""
 
-from __future__ import annotations
-
 import re
 from random import Random
 

@@ -1,7 +1,5 @@
 """Tests of the values that the history derives from an invocation's results, and from nothing else."""
 
-from __future__ import annotations
-
 import shutil
 from itertools import pairwise
 from pathlib import Path

@@ -1,8 +1,7 @@
 """Tests that ``verify`` finds altered, lost or forged data, and that ``rebuild`` recreates the index from bundles and marks."""
 
-from __future__ import annotations
-
 import re
+import shutil
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -31,7 +30,6 @@ from meshkit_chaos.history.stores.folder import FolderStore
 from meshkit_chaos.report.files import render_reports
 from meshkit_chaos.report.verdict_json import encode_verdict
 from meshkit_chaos.verdict.results import Results
-from unpacking import untar
 
 
 def fake_reports(results: Results) -> dict[str, bytes]:
@@ -78,7 +76,7 @@ def test_tampered_index_is_detected_and_rebuilt(tmp_path: Path) -> None:
 
 def test_history_of_the_first_release_verifies(tmp_path: Path) -> None:
     """A history that the first release wrote still verifies, because later additions to plans do not change their digests."""
-    untar(Path(__file__).with_name("first-release.tar.gz"), tmp_path)
+    shutil.unpack_archive(Path(__file__).with_name("first-release.tar.gz"), tmp_path)
     with open_test_history(tmp_path / "chaos-history") as history:
         checked = verify_history(history)
         assert (checked.invocations, checked.documents, checked.problems) == (1, 4, ())

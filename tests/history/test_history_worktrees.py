@@ -1,7 +1,5 @@
 """Tests of which history a command uses in a linked git worktree."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@
 ``write_distinct_results`` creates such directories, and ``start_writer`` starts such a process.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

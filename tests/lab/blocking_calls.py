@@ -4,8 +4,6 @@ Only the time from the baseline to the verification counts, because requests and
 recognised by what they do, not by how long they take, so a busy machine does not change the result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import runpy

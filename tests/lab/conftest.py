@@ -1,7 +1,5 @@
 """Fixtures for the lab tests (real processes): a sandbox that is always cleaned up, and a summary of timings."""
 
-from __future__ import annotations
-
 import importlib.util
 import math
 import os

@@ -4,8 +4,6 @@ Half of the disruptions come at a clock time. The other half come just after a j
 its action is under way. A disruption waits for its victim, since the watchdog or a member may not exist yet.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -50,7 +50,7 @@ async def main():
         while True:
             try:
                 version = "HTTP/3" if await by_http3() else "-"
-            except (TimeoutError, OSError):
+            except TimeoutError, OSError:
                 try:
                     version = await by_http2(client)
                 except httpx2.HTTPError as error:

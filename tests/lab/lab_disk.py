@@ -1,7 +1,5 @@
 """A small disk that tests can fill: a tmpfs in its own mount namespace. Needs root."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

@@ -4,8 +4,6 @@ Every process that a test starts, and all its descendants, have the sandbox's ``
 find leftovers independently of the marker that the product uses.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -20,7 +18,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
-from typing import TypeVar
 
 from command_stopping import stop_command
 from meshkit_chaos.environments.commands.processes import DATA_PREFIX, find_marked, read_process_stat
@@ -40,11 +37,8 @@ JOURNAL_READ_DELAY_S = 1.0
 _POLL_INTERVAL_S = 0.004
 _EVENT_TIMEOUT_S = 30.0
 
-E = TypeVar("E")
-T = TypeVar("T")
 
-
-def wait_for(look: Callable[[], T | None], *, within: float, what: str | Callable[[], str]) -> T:
+def wait_for[T](look: Callable[[], T | None], *, within: float, what: str | Callable[[], str]) -> T:
     """Poll ``look`` until it returns a true value and return that. On timeout, fail with the description ``what``."""
     until = time.monotonic() + within
     while True:
@@ -116,7 +110,7 @@ class LabRun:
         except FileNotFoundError:
             return []
 
-    def reached(self, kind: type[E], *, number: int = 1, where: Callable[[E], bool] = lambda _: True) -> E:
+    def reached[E](self, kind: type[E], *, number: int = 1, where: Callable[[E], bool] = lambda _: True) -> E:
         """Wait for the ``number``-th journal event of type ``kind`` that matches ``where``, and return it."""
 
         def look() -> E | None:
@@ -169,7 +163,7 @@ class LabRun:
     def verdict(self) -> Verdict:
         return judge(self.record())
 
-    def events(self, kind: type[E]) -> list[E]:
+    def events[E](self, kind: type[E]) -> list[E]:
         return [event for _, event in self.record().of(kind)]
 
     @property

@@ -5,8 +5,6 @@ therefore fit between two samples, so no objective requires one to be seen. This
 measure how fast etcd is.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

@@ -4,8 +4,6 @@ In MeshKit, a lease lasts 8 s, is renewed when 3 s are left, and is checked by e
 therefore missing for 3 to 8 s, plus up to 750 ms. The objective's limit lies within that range.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Final

@@ -10,8 +10,6 @@ With ``wall``, leases use the wall clock, as they do in a database, and the hold
     python lease_node.py NAME PORT FOLDER NODES LASTING LEFT POLL [wall]      (times in seconds)
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -4,8 +4,6 @@ Other programs may be using the machine, so a leftover counts only if it is new 
 its sandbox directory or the tool's device name. The other counts are printed but not asserted.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

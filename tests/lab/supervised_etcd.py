@@ -4,8 +4,6 @@ The actions are the tool's built-in supervisord actions, wrapped in a script tha
 mesh's directory holds one word for each upcoming call: ``fails``, ``lies``, ``hangs``, ``late`` or ``later``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib.util
 import json
@@ -187,7 +185,7 @@ class SupervisedEtcd:
         try:
             with urllib.request.urlopen(f"http://127.0.0.1:{self.ports[member][0]}/health", timeout=2) as answer:
                 return json.load(answer)["health"] == "true"
-        except (OSError, ValueError, KeyError):
+        except OSError, ValueError, KeyError:
             return False
 
     def until_whole(self, *, within: float) -> list[str]:

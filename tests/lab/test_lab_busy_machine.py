@@ -1,7 +1,5 @@
 """Tests with a real mesh on an overloaded machine: the verdict blames the machine and not the mesh."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests for clock faults on real processes whose leader lease uses the wall clock."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for SIGKILL of the runner, the watchdog or both at any time: nothing stays broken, and no run passes."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

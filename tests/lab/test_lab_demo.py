@@ -1,7 +1,5 @@
 """Tests for the ``demo`` command on real etcd, as the README describes it."""
 
-from __future__ import annotations
-
 import pytest
 from lab_runs import Sandbox, as_json
 

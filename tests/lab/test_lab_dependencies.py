@@ -1,7 +1,5 @@
 """Tests that a fault on a real dependency is reverted like a member's when the runner is killed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

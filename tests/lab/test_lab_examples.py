@@ -1,7 +1,5 @@
 """Tests that the examples and the etcd pack's network scenarios get their documented verdicts on real programs."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests for runs that only observe real etcd: scenarios without faults, and control runs."""
 
-from __future__ import annotations
-
 import pytest
 from lab_runs import Sandbox, assert_passed
 

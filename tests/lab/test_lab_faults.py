@@ -1,7 +1,5 @@
 """Tests for each kind of fault on real etcd: it takes effect and is reverted, or is reported as ineffective."""
 
-from __future__ import annotations
-
 import pytest
 from lab_runs import Sandbox, assert_passed
 from test_lab_network import networked, possible  # noqa: F401  # fixtures

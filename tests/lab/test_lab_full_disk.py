@@ -1,7 +1,5 @@
 """Tests for a full results disk: no member is left running or paused, the record is readable, and no run passes."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

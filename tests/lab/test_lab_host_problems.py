@@ -1,7 +1,5 @@
 """Tests for host problems during a run: closed pipes, deleted files, missing programs, used ports and odd paths."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Tests that a real client falls back from HTTP/3 to HTTP/2 while UDP is blocked, and switches back afterwards."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib.util
 import shutil

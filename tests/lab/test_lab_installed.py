@@ -1,7 +1,5 @@
 """Tests for the package as users have it: installed in its own virtual environment and run from any directory."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

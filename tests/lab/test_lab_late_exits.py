@@ -1,7 +1,5 @@
 """Tests that a member's exit is recorded when it happens, also while the run only waits to end."""
 
-from __future__ import annotations
-
 import pytest
 from lab_runs import Sandbox
 from versioned_servers import ONE, add_set_workload, write_project

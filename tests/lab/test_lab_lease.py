@@ -1,7 +1,5 @@
 """Tests on a real lease-based mesh: a fixed injection offset always passes, but spread offsets find the failure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

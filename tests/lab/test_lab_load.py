@@ -1,7 +1,5 @@
 """Tests for the load generator example: built from source, verified, deployed with real etcd and used as a client."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

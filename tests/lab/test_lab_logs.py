@@ -1,7 +1,5 @@
 """Tests that the logs of real members appear on the dashboard page of their run."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

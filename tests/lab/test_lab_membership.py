@@ -1,7 +1,5 @@
 """Tests for members that leave and rejoin a real etcd cluster, including when the runner dies meanwhile."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import signal

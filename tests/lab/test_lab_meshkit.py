@@ -1,7 +1,5 @@
 """Tests for the MeshKit pack on its stand-in: the healthy stand-in would be released, and each deliberate bug would not."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

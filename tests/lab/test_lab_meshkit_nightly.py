@@ -4,8 +4,6 @@
 are fakes that validate every request.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Tests on real etcd in an isolated network: partitions, latency, and killing any lab process at any time."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Tests for every pack as a new user gets it: written into an empty directory and run unedited on the real program."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

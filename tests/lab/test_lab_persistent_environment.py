@@ -1,7 +1,5 @@
 """Tests for persistent environments: faults are reverted, runs take turns, and no run starts on a dirty one."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Tests of whole runs with a proxy between real processes, which are those of examples/flaky-api."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

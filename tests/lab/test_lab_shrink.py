@@ -1,7 +1,5 @@
 """Tests that ``shrink`` on real etcd isolates the leader kill as the step that causes a failure."""
 
-from __future__ import annotations
-
 import json
 import re
 

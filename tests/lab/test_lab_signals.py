@@ -1,7 +1,5 @@
 """Tests for signals to the runner and for members killed from outside: rollback always runs, and no run passes."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable

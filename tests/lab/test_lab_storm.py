@@ -3,8 +3,6 @@
 ``MESHKIT_CHAOS_STORM=300 python -m pytest tests/lab/test_lab_storm.py -n 2`` disrupts 300 runs instead of 30.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 ``MESHKIT_CHAOS_STORM_FAULTS=300 python -m pytest tests/lab/test_lab_storm_faults.py -n 2`` disrupts 300 runs instead of 12.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tests that whatever goes wrong in a nightly run, the mesh recovers or the tool correctly reports what is broken."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The upgrade fault on real processes: versions, digests, the last release, and persistent environments."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """Tests for the watchdog: races in which it could miss something, its deadlines, and the runner's heartbeat."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

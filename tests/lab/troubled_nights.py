@@ -4,8 +4,6 @@ A night is one run together with everything that goes wrong during it. A morning
 ``recover`` and follow its advice.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

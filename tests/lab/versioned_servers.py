@@ -1,7 +1,5 @@
 """Two web servers whose build is a script with a version, and a log of their starts that does not depend on the tool."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

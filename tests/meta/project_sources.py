@@ -1,7 +1,5 @@
 """The project's files as the code convention tests see them: paths, syntax trees and comments."""
 
-from __future__ import annotations
-
 import ast
 import io
 import tokenize

@@ -1,7 +1,5 @@
 """The tables that choose what CI runs and retries name tests that exist."""
 
-from __future__ import annotations
-
 import pytest
 
 from ci_selection import ONE_CASE, ONE_TEST_IN, QUICK_SAMPLES, SAMPLES, TESTS, TIMED

@@ -1,7 +1,5 @@
 """Tests that ``lint-imports`` reports violations of the package layering clearly, and that every module can be imported."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Checks of the code conventions. Each test states its reason, and a failure names the location and the fix."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterable, Iterator

@@ -9,8 +9,6 @@ Slack's types have no length limits, so those come from its Block Kit reference.
 undocumented and comes from user reports.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

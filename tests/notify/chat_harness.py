@@ -1,7 +1,5 @@
 """Shared setup for channel tests: a sample message for each occasion, and each sender connected to its fake service."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

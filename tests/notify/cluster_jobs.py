@@ -7,8 +7,6 @@ history. Each job is a process that keeps nothing but its results directory. Job
 of their run time.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import sys
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ It reads one JSON list of arguments per line from stdin. It writes ``{"pid": …
 when the command exits.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import json

@@ -10,8 +10,6 @@ To run it standalone, use ``python fake_github.py --token T [--lag 2]``, which p
 its whole state. ``POST /_fake/close`` with ``{"number": 1, "reason": "not_planned"}`` closes an issue as a person would.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import hashlib

@@ -11,8 +11,6 @@ To run it standalone, use ``python fake_jira.py --user U --token T [--lag 2]``, 
 returns its state.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

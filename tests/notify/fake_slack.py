@@ -5,8 +5,6 @@ status 200 with ``"ok": false`` and an error code. Unlike Slack, it rejects unkn
 ``chat_contract``, and mentions are recorded in ``pinged``.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ that would keep a card from being displayed are recorded in ``not_shown``: a mis
 that is too large after expansion.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from typing import Any

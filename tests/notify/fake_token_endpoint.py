@@ -1,7 +1,5 @@
 """An OAuth 2 token endpoint that checks requests against RFC 6749. Never compared with a live service."""
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@
 with that status line instead of forwarding. If ``password`` is set, it requires authentication.
 """
 
-from __future__ import annotations
-
 import base64
 import select
 import socket

@@ -1,7 +1,5 @@
 """SMTP servers on loopback: a real one (aiosmtpd) with TLS, authentication and scripted failures, and a raw socket server."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import email
@@ -24,7 +22,7 @@ from threaded_server import create_certificates
 USER, PASSWORD = "chaos", "a-mail-password"
 
 
-@dataclass  # no slots: aiosmtpd lists the members, which fails with slots on Python 3.11.2
+@dataclass
 class Mailbox:
     """An SMTP handler. ``mails`` holds accepted mails with their recipients; ``replies`` queues scripted
     replies per command.
@@ -152,8 +150,7 @@ class _AnyPortController(Controller):
         for session in self.sessions:
             for transport in (session.transport, session._original_transport):
                 if isinstance(transport, asyncio.WriteTransport):
-                    with suppress(AttributeError):  # Python 3.11.2 raises this if the TLS transport is already closed
-                        transport.abort()
+                    transport.abort()
         await asyncio.sleep(0.01)  # an aborted transport needs a few loop iterations to close
 
     def _trigger_server(self) -> None:

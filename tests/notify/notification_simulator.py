@@ -1,7 +1,5 @@
 """In-memory setup for testing which notifications are sent: nightly results, routes and a simulated outbox."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any

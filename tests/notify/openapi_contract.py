@@ -5,8 +5,6 @@
 services ignore it silently and so hide typos.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ renderer of cards; the colours are Teams' by eye). Writes ``teams-card.png``, ``
 ``mail-dark.png`` into OUT, else ``docs/pictures``. Needs the program chromium.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -11,8 +11,6 @@ side. A script returns one of these outcomes:
 * ``killed before``, ``killed after``: the process dies, so no later code runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 

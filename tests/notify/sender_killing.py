@@ -4,8 +4,6 @@
 and kills the running command in the middle of a request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Tests against a real Alertmanager, which must accept our alerts, group them by label and report them as resolved."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests that the channel HTTP client tries a request once, and classifies each failure by whether it may have arrived."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

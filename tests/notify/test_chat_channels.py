@@ -1,7 +1,5 @@
 """Tests of the Slack, Teams, webhook and Alertmanager senders against validating fakes, with and without server faults."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that the checked-in Slack and Teams schemas match the published ones, and that Microsoft's library parses our cards."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

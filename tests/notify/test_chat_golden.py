@@ -1,7 +1,5 @@
 """Golden-file tests of every occasion on every channel. Run ``make golden`` to regenerate the files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import get_args

@@ -1,7 +1,5 @@
 """Property tests of rendering: no content, however long or hostile, breaks a limit, schema or escaping, or mentions anyone."""
 
-from __future__ import annotations
-
 import json
 import re
 from html.parser import HTMLParser

@@ -1,7 +1,5 @@
 """Tests against a validating fake GitHub that each cause has one ticket, despite network faults and manual edits."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Tests that outgoing requests use the proxy from the environment variables, and that proxy errors are reported as such."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests against a validating fake Jira that each cause has one ticket, despite network faults, workflows and manual edits."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of the mail channel against a real SMTP server with TLS and a password: the mail's content, and each failure."""
 
-from __future__ import annotations
-
 import email
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Tests of mail with OAuth 2, from the routes file to a real SMTP server and a validating fake token endpoint."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from collections.abc import Iterator

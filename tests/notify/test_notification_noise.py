@@ -1,7 +1,5 @@
 """Tests over sixty simulated nights that each person gets the promised notifications, and far fewer than one per failure."""
 
-from __future__ import annotations
-
 import pytest
 from noise import NIGHTS, Team, lived
 

@@ -1,7 +1,5 @@
 """Tests that summaries and gate threads treat all spellings of a branch as one branch."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

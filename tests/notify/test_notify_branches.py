@@ -1,7 +1,5 @@
 """Tests that each branch gets its own notifications and recovers by its own passes, also across renames and upgrades."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that one cause in many clusters is one message, and that passes in other clusters neither hide nor resolve it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that listed environments of the same class have separate tickets."""
 
-from __future__ import annotations
-
 import pytest
 from notification_simulator import NotifySimulator, ScenarioSpec, make_routing
 

@@ -1,7 +1,5 @@
 """Tests that a pass in one scenario file does not resolve the failure of a scenario with the same id in another file."""
 
-from __future__ import annotations
-
 import pytest
 from notification_simulator import NotifySimulator, ScenarioSpec, make_routing, occasions
 

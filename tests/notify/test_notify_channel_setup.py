@@ -1,7 +1,5 @@
 """Tests that each channel in a routes file opens as a sender, or reports which setting or secret is missing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -5,8 +5,6 @@ sizes.
 """
 # ruff: noqa: T201  # the figures of the operator's page
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

@@ -1,7 +1,5 @@
 """Tests of the ``notify`` commands as users and pipelines call them, against a validating fake tracker."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

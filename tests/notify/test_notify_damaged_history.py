@@ -1,7 +1,5 @@
 """Tests that ``notify send`` reports a gate that a damaged history has closed, with the file and the repair command."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

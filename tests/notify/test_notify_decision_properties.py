@@ -1,7 +1,5 @@
 """Property tests of notification decisions over random sequences of invocations."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Any

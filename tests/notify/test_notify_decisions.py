@@ -1,7 +1,5 @@
 """Tests of which notifications a sequence of nightly runs causes as failures start, persist, change and recover."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that naming a new cluster in every run gives the same notifications as naming no cluster."""
 
-from __future__ import annotations
-
 import pytest
 from notification_simulator import NotifySimulator, ScenarioSpec, make_routing, occasions
 

@@ -1,7 +1,5 @@
 """Tests that messages about a failure count and name all failing clusters, without one message per cluster."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from pathlib import Path

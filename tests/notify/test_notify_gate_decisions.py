@@ -1,7 +1,5 @@
 """Tests of notifications about the gate, overrides and missing nightly runs."""
 
-from __future__ import annotations
-
 import pytest
 from gate_builders import HOUR, NOW, make_decision, make_history, make_overrides, make_result
 from msgspec import structs

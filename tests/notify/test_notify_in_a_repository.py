@@ -1,7 +1,5 @@
 """Tests of the commands in tickets and of the gate's state in the summary, in a real repository."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

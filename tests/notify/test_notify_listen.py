@@ -1,7 +1,5 @@
 """Tests of ``notify listen``, ``notify init``, and this project's own routes file."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Notifications about a build whose override was merged, in a real git repository."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that the nightly summary is green only if every job has reported."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

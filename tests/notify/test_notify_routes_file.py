@@ -1,7 +1,5 @@
 """Tests of routes files: valid ones load, invalid ones are reported with a position and no secrets, and the schema agrees."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Of several failed runs, notifications and the gate quote the slowest, so that an override sized from them is large enough."""
 
-from __future__ import annotations
-
 import pytest
 from gate_builders import SECOND, make_decision, make_history, make_result, make_run
 

@@ -1,7 +1,5 @@
 """Tests of concurrent outbox workers with separate connections: each row is sent once, in order, within the rate limit."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Sequence

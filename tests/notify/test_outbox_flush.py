@@ -1,7 +1,5 @@
 """Tests of flushing the outbox with real threads, real time and a real database."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Tests that notifications are stored once, in one transaction that sees all earlier decisions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path

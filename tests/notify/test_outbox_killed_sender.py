@@ -2,8 +2,6 @@
 tracker lists it late.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 No message is lost, none is duplicated where the channel can prevent it, threads keep their order, and rate limits hold.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections import defaultdict
 from pathlib import Path

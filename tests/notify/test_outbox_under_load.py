@@ -1,7 +1,5 @@
 """Load tests in which many pipelines fail for a few causes: each cause gets one ticket, one message and a reminder."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of how the outbox worker handles each channel outcome, in virtual time: the row's state and its next attempt."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Tests that a 2xx status alone is not a delivery: each HTTP channel requires its service's documented success response."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Table and property tests of the ticket lifecycle, under any sequence of failures, fixes and manual edits."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

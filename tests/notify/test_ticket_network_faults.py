@@ -1,7 +1,5 @@
 """Tests that no ticket or comment is lost or duplicated when the tracker lags and any request may fail."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tests of ticket text: golden files, markers, and that no content breaks a size limit or the escaping."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that the GitHub and Jira fakes reject invalid requests, and that their schemas match the published ones."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import dataclasses
@@ -19,7 +17,6 @@ from openapi_contract import CONTRACTS_DIR, GITHUB_ISSUES, JIRA_ISSUES, Contract
 from tracker_harness import START, TOKEN, USER, TrackerHarness, github, jira, make_action
 
 from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
-from unpacking import untar
 
 ISSUES = "/repos/acme/mesh/issues"
 
@@ -124,7 +121,7 @@ def fetch_npm_package(name: str, version: str, folder: Path) -> Path:
         pytest.skip("npm is missing")
     subprocess.run([npm, "pack", "--silent", f"{name}@{version}"], cwd=folder, check=True, capture_output=True, timeout=300)
     (packed,) = folder.glob("*.tgz")
-    untar(packed, folder)
+    shutil.unpack_archive(packed, folder)
     return folder / "package"
 
 

@@ -4,8 +4,6 @@ Naive senders then lose the message or repeat it endlessly. These tests run the 
 virtual time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

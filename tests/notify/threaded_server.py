@@ -4,8 +4,6 @@
 ``create_certificates`` creates a CA and a server certificate, and requires openssl.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,12 +1,9 @@
 """Shared setup for issue tracker tests: sample notifications about one cause, and each sender connected to its fake."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from fake_github import FakeGitHub
 from fake_jira import FakeJira
@@ -73,11 +70,8 @@ def make_action(
     )
 
 
-Fake = TypeVar("Fake", FakeGitHub, FakeJira)
-
-
 @dataclass(slots=True, kw_only=True)
-class TrackerHarness(Generic[Fake]):
+class TrackerHarness[Fake: (FakeGitHub, FakeJira)]:
     """A sender, its fake tracker, a clock that both share, and the record of earlier deliveries."""
 
     sender: Sender

@@ -1,7 +1,5 @@
 """A receiver for the generic webhook, as a user would write it: it verifies signatures and deduplicates messages."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests that the MeshKit stand-in responds as real nodes did: the same keys, value types, metrics, units and labels."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests that every pack from ``init --mesh`` passes lint and its scenario tests, and that its README lists its scenarios."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

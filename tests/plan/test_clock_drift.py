@@ -1,7 +1,5 @@
 """A drift must reach the monotonic clock, as a real one does."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshkit_chaos.plan import capabilities_of

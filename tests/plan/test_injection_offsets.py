@@ -1,7 +1,5 @@
 """Tests injection offsets: the seed alone determines them, consecutive seeds cover the window, and the default is zero."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests planning network faults that name peers, a bridge or a port. Unknown names are rejected before the run."""
 
-from __future__ import annotations
-
 import pytest
 from virtual_runs import ENVIRONMENT, plan_of, scenario_file_text, scenario_text
 

@@ -1,7 +1,5 @@
 """Tests that a scenario, an environment and a seed give a deterministic plan, or a rejection with all reasons."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Tests that the planner's list of command actions matches the keys of the environment file's schema."""
 
-from __future__ import annotations
-
 from meshkit_chaos.scenario.environment_kinds.attached.kind import COMMAND_LEVERS
 from meshkit_chaos.scenario.environment_kinds.attached.schema import LeversText
 

@@ -1,7 +1,5 @@
 """Tests planning sequences: repeats and ramps are expanded, jitter is seeded, and the blast radius is checked in advance."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

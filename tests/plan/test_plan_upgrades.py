@@ -1,7 +1,5 @@
 """The planning and linting of upgrades, and the choice of releases and images."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of which workloads and checks need ``--allow-writes`` or ``--allow-load``."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

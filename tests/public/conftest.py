@@ -2,11 +2,10 @@
 
 import json
 import os
+import shutil
 from pathlib import Path
 
 import pytest
-
-from unpacking import untar
 
 HERE = Path(__file__).parent
 
@@ -14,7 +13,7 @@ HERE = Path(__file__).parent
 @pytest.fixture(params=sorted((HERE / "releases").glob("*.tar.xz")), ids=lambda archive: archive.name.partition(".")[0])
 def released(request, tmp_path, monkeypatch):
     """Unpack a release's data into the working directory, as if this user had stored it there before a reboot."""
-    untar(request.param, tmp_path)
+    shutil.unpack_archive(request.param, tmp_path)
     state = json.loads((tmp_path / "state/environments/sleepers/environment.json").read_text())
     replacements = {
         "/tmp/release-data": str(tmp_path),  # where the release ran

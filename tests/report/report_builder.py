@@ -1,7 +1,5 @@
 """Builds a realistic record of a killed etcd leader, and verdicts for it, for the report tests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from itertools import count

@@ -1,7 +1,5 @@
 """Hypothesis strategies for verdicts of any structure, with arbitrary text."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from meshkit_chaos.verdict.model import (

@@ -1,7 +1,5 @@
 """Tests that JUnit cases from different environments do not replace each other. CI identifies a case by classname and name."""
 
-from __future__ import annotations
-
 from xml.etree import ElementTree as ET
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the progress lines, the verdict table and the live view."""
 
-from __future__ import annotations
-
 import io
 import re
 

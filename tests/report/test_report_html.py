@@ -1,7 +1,5 @@
 """Tests that report.html is self-contained, safe and complete."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

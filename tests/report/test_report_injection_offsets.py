@@ -1,7 +1,5 @@
 """Tests for the chart of recovery time by injection offset: the marks, the limit and the untested offsets."""
 
-from __future__ import annotations
-
 import re
 
 from msgspec import structs

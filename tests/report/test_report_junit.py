@@ -1,7 +1,5 @@
 """Tests for the JUnit report, using an independent parser and property tests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from xml.etree import ElementTree as ET
 

@@ -1,7 +1,5 @@
 """Tests for summary.md, using an independent Markdown parser."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for the charts: axes, downsampling, and robustness against any data."""
 
-from __future__ import annotations
-
 import math
 import re
 from itertools import pairwise

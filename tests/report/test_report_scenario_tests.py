@@ -1,7 +1,5 @@
 """Tests the text and JUnit output of scenario tests: nothing is lost, and no name can break either format."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 
 from hypothesis import given

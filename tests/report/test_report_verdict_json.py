@@ -1,7 +1,5 @@
 """Tests for verdict.json and its schema."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

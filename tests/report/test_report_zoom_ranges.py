@@ -1,7 +1,5 @@
 """Tests for the zoom presets: faults, recoveries and the first injection, always within the axis."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

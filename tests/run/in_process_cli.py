@@ -1,7 +1,5 @@
 """Runs CLI commands in the test process, and captures the exit code, stdout and stderr."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A fast-starting environment of minimal real members, each of which listens on a port and never responds."""
 
-from __future__ import annotations
-
 import sys
 
 from virtual_runs import scenario_text

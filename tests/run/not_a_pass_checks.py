@@ -1,7 +1,5 @@
 """Checks that a result is not a pass in the verdict, JUnit, the summary, every verdict.json and the exit code."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from xml.etree import ElementTree as ET

@@ -4,8 +4,6 @@ It takes a plan and a choice function, and executes commands as the engine would
 finish in any order. It keeps every command in order, so that tests can check the state machine's invariants on that list.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

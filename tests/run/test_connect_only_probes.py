@@ -1,7 +1,5 @@
 """A probe that only connects cannot see a frozen member, so it cannot produce a pass."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

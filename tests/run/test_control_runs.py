@@ -1,7 +1,5 @@
 """Tests control runs in full virtual invocations: runs without their faults, which show whether a fault caused a failure."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

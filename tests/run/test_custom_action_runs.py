@@ -1,7 +1,5 @@
 """Tests custom actions, and faults that target one process of a member, in full virtual runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

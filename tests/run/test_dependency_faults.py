@@ -1,7 +1,5 @@
 """Tests faults on dependencies: they take effect and are reverted, and do not count against the members."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that a scenario's description appears only in the hints of failed objectives."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

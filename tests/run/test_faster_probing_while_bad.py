@@ -1,7 +1,5 @@
 """With ``fixed_rate: false``, a probe runs more often while its indicator is bad, which decides recoveries near the limit."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests sequences of faults in full virtual runs: overlapping, repeated, ramped, conditional and rolling."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from pathlib import Path
 

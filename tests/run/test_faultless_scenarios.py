@@ -1,7 +1,5 @@
 """Tests scenarios without faults in full virtual runs, which observe what a system does by itself."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from pathlib import Path

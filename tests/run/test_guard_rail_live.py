@@ -1,7 +1,5 @@
 """Tests in real time how soon a guard rail aborts and reverts after the sample that shows the breach."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

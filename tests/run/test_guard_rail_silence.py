@@ -1,7 +1,5 @@
 """Tests guard rails in full virtual runs in which no member responds."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx2

@@ -1,7 +1,5 @@
 """Tests runs with an injection window: when they inject, and that the steady state must hold until then."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx2

@@ -1,7 +1,5 @@
 """Tests signals that arrive between runs or during a rollback: results are written, and no new run starts."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

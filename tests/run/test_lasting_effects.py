@@ -1,7 +1,5 @@
 """A run reports the lasting effects that its faults had on a persistent system."""
 
-from __future__ import annotations
-
 import pytest
 from virtual_runs import Staged, run_virtual
 

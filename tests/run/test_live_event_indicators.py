@@ -1,7 +1,5 @@
 """Tests that every live consumer of an event indicator tracks each member's counter separately, as the evaluator does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

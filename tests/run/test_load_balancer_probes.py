@@ -1,7 +1,5 @@
 """A probe that sends all its requests to one address must not hide those that fail."""
 
-from __future__ import annotations
-
 import httpx2
 import pytest
 from msgspec import structs

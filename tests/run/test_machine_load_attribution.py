@@ -1,7 +1,5 @@
 """Tests that a system is not blamed for machine load from others, but stays responsible for its own load."""
 
-from __future__ import annotations
-
 import json
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that machine load is monitored only if the members run on this machine."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 from virtual_runs import parse_test_environment

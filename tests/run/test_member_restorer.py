@@ -1,7 +1,5 @@
 """Tests how the watchdog and ``recover`` restore the members of a dead run, in virtual time and with unreliable actions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a run names the members' spelling of a metric that a query cannot find."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx2

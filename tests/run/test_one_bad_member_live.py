@@ -1,7 +1,5 @@
 """Tests that the engine, like the evaluator, notices during a run when one member omits a metric."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx2

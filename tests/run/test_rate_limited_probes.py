@@ -1,7 +1,5 @@
 """A probe does not cause an outage by exceeding a rate limit that its declared rate respects."""
 
-from __future__ import annotations
-
 import httpx2
 import pytest
 from virtual_runs import INDICATORS, Staged, run_virtual, scenario_file_text, scenario_text

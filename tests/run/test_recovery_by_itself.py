@@ -1,7 +1,5 @@
 """A pass means that the system recovered by itself, and was still healthy at the end."""
 
-from __future__ import annotations
-
 import httpx2
 import pytest
 from virtual_runs import INDICATORS, Staged, run_virtual, scenario_file_text, scenario_text

@@ -1,7 +1,5 @@
 """Tests that scenarios detect resource pressure on simulated members, and that the revert removes it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests actions that fail, act late or falsely report success: members are restored, or the verdict explains why not."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

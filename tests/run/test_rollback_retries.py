@@ -1,7 +1,5 @@
 """Tests that an unattended rollback retries with increasing pauses, and reports its status."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

@@ -1,7 +1,5 @@
 """Tests the run's state machine without a clock or I/O: timing, abort and rollback."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import example, given, settings

@@ -1,7 +1,5 @@
 """Tests that environment variables set with ``--var`` appear in the run's record and in its repro command."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -1,7 +1,5 @@
 """Tests that writing samples to disk does not delay sampling."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A sample's own timestamp affects only the indicators that read its series."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

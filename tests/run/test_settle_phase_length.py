@@ -1,7 +1,5 @@
 """Tests that a run ends with the first round after its objectives' window, unless further rounds could add evidence."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that ``converge`` evaluates every injection of a run that has several."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx2

@@ -1,7 +1,5 @@
 """The default ``tolerate`` must not hide an outage that only the revert ends."""
 
-from __future__ import annotations
-
 import pytest
 from virtual_runs import INDICATORS, run_virtual, scenario_file_text, scenario_text
 

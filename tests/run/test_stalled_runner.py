@@ -1,7 +1,5 @@
 """A stalled runner does not make an undo or a baseline fail."""
 
-from __future__ import annotations
-
 from itertools import count
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests ``stay`` in full virtual runs: what is tolerated, how it is reported, and what counts as the hold."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests ``steady_state.within``: the baseline restarts after each brief outage, as long as a full one still fits."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx2

@@ -1,7 +1,5 @@
 """Tests full runs in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

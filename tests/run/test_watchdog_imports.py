@@ -1,7 +1,5 @@
 """Tests that the watchdog has few imports, because every run waits for it to start."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -3,8 +3,6 @@
 Each action has a list of behaviours for its successive calls. The last behaviour repeats for ever.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass

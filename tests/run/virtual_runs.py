@@ -4,8 +4,6 @@ The helpers take YAML text, a seed, misbehaving actions and a journal hook that 
 executes one run, and ``invoke`` a whole invocation with its reports and exit code. Both take very little real time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

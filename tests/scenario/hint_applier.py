@@ -4,8 +4,6 @@ The text after ``write``, ``did you mean`` or ``quote it`` goes to the problem's
 word there, or is added under its own key. A hint that leaves a decision to the reader gives None.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 Each repeats one construct a given number of times. They are built only on demand, because tests measure memory use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Tests for ``extends``, ``remove`` and ``abstract`` in environment files."""
 
-from __future__ import annotations
-
 import hashlib
 
 import pytest

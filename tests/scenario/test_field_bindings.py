@@ -1,7 +1,5 @@
 """Tests that defaults are defined once: YAML keys fill a value, the rest keeps its defaults, and the schema agrees."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

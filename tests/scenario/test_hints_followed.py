@@ -1,7 +1,5 @@
 """Tests that applying each lint hint literally fixes its problem. Hints that need a user's decision are listed."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections import Counter

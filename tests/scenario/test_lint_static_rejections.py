@@ -1,7 +1,5 @@
 """Tests that lint reports, with a line and a hint, whatever a plan or run would reject from the YAML files alone."""
 
-from __future__ import annotations
-
 import inspect
 import re
 

@@ -1,7 +1,5 @@
 """Tests for when two written names are the same, and when they are only similar."""
 
-from __future__ import annotations
-
 import unicodedata
 
 import pytest

@@ -1,7 +1,5 @@
 """Lint of pasted queries: alert expressions, Grafana variables, and matchers that select nothing."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

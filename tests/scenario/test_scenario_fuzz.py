@@ -1,7 +1,5 @@
 """Fuzz tests: any file loads to a value or to problems, never to a traceback or to both an error and a value."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

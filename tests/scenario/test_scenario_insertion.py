@@ -1,7 +1,5 @@
 """Tests for appending to a YAML file as text: existing content stays byte for byte, and additions parse correctly."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

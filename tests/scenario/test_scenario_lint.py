@@ -1,7 +1,5 @@
 """Lint tests beyond the sample files: positions of inherited problems, exact name matching, and no guessing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

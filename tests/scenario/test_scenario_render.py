@@ -1,7 +1,5 @@
 """Tests for rendering problems: nothing in a YAML file can manipulate a terminal or a CI log."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

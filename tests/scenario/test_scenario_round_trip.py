@@ -1,7 +1,5 @@
 """Tests that a scenario written as YAML loads back as the same scenario."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

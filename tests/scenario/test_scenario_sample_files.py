@@ -1,7 +1,5 @@
 """Tests for the sample YAML files: those in good/ load, and those in bad/ give exactly their golden output."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests that the JSON Schema and the reference, both generated from the grammar, agree with it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, get_args

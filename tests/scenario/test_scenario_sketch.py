@@ -1,7 +1,5 @@
 """Tests for building scenarios from short phrases: parsing, the YAML that is written, and error messages."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

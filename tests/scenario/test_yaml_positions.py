@@ -1,7 +1,5 @@
 """Tests for the YAML parser: YAML 1.2 values, editor-style positions, and resistance to hostile input."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess
@@ -232,7 +230,7 @@ def test_the_parser_written_in_python_reads_the_same(text: str) -> None:
     slow = parser.TreeBuilder(path="x")
     try:
         root = slow.build_tree(yaml.SafeLoader(text))
-    except (yaml.YAMLError, parser._ParseAbortedError):
+    except yaml.YAMLError, parser._ParseAbortedError:
         return
     if fast.root is not None and root is not None and not fast.problems:
         assert root.data == fast.root.data

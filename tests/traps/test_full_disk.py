@@ -1,7 +1,5 @@
 """Trap 27: the disk is full. No fault is injected without its intent on disk, and active faults are reverted."""
 
-from __future__ import annotations
-
 import errno
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Trap 26: hostile YAML files. Each is rejected with a position, within 200 MB. ``bench`` measures the parsing cost."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

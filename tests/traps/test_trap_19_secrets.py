@@ -3,8 +3,6 @@
 Real members receive the secret and expose it in many ways. Every byte that was written is then searched for it.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

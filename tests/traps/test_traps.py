@@ -4,8 +4,6 @@
 other files of this directory.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

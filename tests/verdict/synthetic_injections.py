@@ -1,7 +1,5 @@
 """Builds verdicts of runs with a given injection offset in a ten-second window and a given recovery time."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from meshkit_chaos.verdict.model import Finding, Measurement, Verdict, VerdictName

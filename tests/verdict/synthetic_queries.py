@@ -1,7 +1,5 @@
 """Evaluates queries over a synthetic run in which m1 is down from 3 s to 7 s, with addresses, ``up`` and a wall clock."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any

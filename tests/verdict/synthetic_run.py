@@ -1,7 +1,5 @@
 """Builds the synthetic record of a run that kills the leader of three members, with every detail under the test's control."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """An alert expression is bad when it returns anything, and good only when it returns nothing and its series are present."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """Rule files are evaluated as `promtool test rules` evaluates them on the same samples. We never pass where it fires."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

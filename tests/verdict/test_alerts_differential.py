@@ -1,7 +1,5 @@
 """Differential test of indicators against a real Prometheus that holds the same scrapes, with its labels and Unix times."""
 
-from __future__ import annotations
-
 import math
 import random
 import shutil

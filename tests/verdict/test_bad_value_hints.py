@@ -1,7 +1,5 @@
 """Tests that a failed objective reports the values seen, because no leader and two leaders are different defects."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

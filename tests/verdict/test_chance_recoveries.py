@@ -1,7 +1,5 @@
 """Tests that requests which happen to miss a broken member do not count as a recovery."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from types import SimpleNamespace

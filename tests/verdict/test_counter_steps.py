@@ -1,7 +1,5 @@
 """Tests that a counter's threshold applies to one sampling interval, even if scrapes are late or a member restarts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest

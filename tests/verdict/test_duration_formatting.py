@@ -1,7 +1,5 @@
 """Tests formatting durations, intervals and lists for people."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 
 import pytest

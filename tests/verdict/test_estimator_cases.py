@@ -1,7 +1,5 @@
 """Tests the recovery time estimator on small examples whose results can be read off directly."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshkit_chaos.slo import Goodness

@@ -1,7 +1,5 @@
 """Property tests of the recovery time estimator against simulated outages with known true times."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from random import Random

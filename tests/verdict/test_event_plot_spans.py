@@ -1,7 +1,5 @@
 """Tests that a counter's increases are plotted at the time when they happened."""
 
-from __future__ import annotations
-
 from synthetic_run import CONVERGE, ERRORS, ONE_LEADER, T0, S, SyntheticRun, leader_killed
 
 from meshkit_chaos.report.charts.indicator import find_state_periods

@@ -1,7 +1,5 @@
 """Tests evaluating rounds from an external server: warnings never give a pass, and the server's query rules apply."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

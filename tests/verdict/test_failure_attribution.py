@@ -1,7 +1,5 @@
 """Tests that control runs blame a harmless fault at most as often as documented."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 import sys

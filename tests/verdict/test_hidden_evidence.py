@@ -1,7 +1,5 @@
 """What PromQL hides does not pass: counters that appear during the run, and quantiles in the +Inf bucket."""
 
-from __future__ import annotations
-
 import pytest
 from synthetic_queries import point_in_hold, query_states, record_of
 from synthetic_run import S, Value

@@ -1,7 +1,5 @@
 """A probe round in which one member has no result still counts if the other members decide it."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshkit_chaos.slo import Band, Indicator

@@ -1,7 +1,5 @@
 """Tests indicator points over a record: one point per round, and counters tracked per member."""
 
-from __future__ import annotations
-
 from msgspec import structs
 from synthetic_run import ERRORS, MS, ONE_LEADER, T0, S, SyntheticRun, Value, leader_killed
 

@@ -1,7 +1,5 @@
 """Tests that problems outside the system under test are identified as such."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 from synthetic_run import CONVERGE, MS, T0, S, SyntheticRun, leader_killed, with_events

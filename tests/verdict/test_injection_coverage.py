@@ -1,7 +1,5 @@
 """Tests the summary of injection offsets: the offsets covered, the recovery times and the longest untested gap."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Tests evaluating whole records: a run passes only if all its evidence is present."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Property test: the engine's live result for each round equals the evaluator's result from the record."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Tests indicators that read another indicator's probe, or both probes and scrapes, whose samples differ in age."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests mutating samples: which mutants an objective detects, which survive, and that the record is unchanged."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

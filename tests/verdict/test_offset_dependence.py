@@ -1,7 +1,5 @@
 """Tests detecting that recovery time depends on the injection offset: few false positives, and cycles are found."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests how the second pod of a member counts while a Deployment replaces that member."""
 
-from __future__ import annotations
-
 import pytest
 from synthetic_run import S
 

@@ -1,7 +1,5 @@
 """Tests phase spans in journals with the short delays that real runs have between entries."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshkit_chaos.faults import Kill, Start

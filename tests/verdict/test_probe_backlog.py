@@ -1,7 +1,5 @@
 """Tests that faster probing does not pile up requests in a member that cannot work them off."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 from synthetic_run import S, SyntheticRun

@@ -1,7 +1,5 @@
 """A query that combines probes must not mistake missing or outdated results for a state of the system."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

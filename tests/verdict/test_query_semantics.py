@@ -1,7 +1,5 @@
 """Tests that queries mean what they do in Prometheus (Unix time, target labels), and that empty results are explained."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that missed samples can make a range query unknown, but never change it between good and bad."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from random import Random

@@ -1,7 +1,5 @@
 """Tests that repeat plans are exact and bounded, and never pass without enough passing runs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from itertools import product
 

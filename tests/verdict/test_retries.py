@@ -1,7 +1,5 @@
 """Tests of which runs are retried, and of what clears an excused miss."""
 
-from __future__ import annotations
-
 from itertools import chain, repeat
 
 import pytest

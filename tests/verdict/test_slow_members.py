@@ -1,7 +1,5 @@
 """Tests that a member that is too slow to respond under pressure is unknown, and absent only if it was stopped or crashed."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshkit_chaos.verdict.indicators.completeness import expected_absent_members

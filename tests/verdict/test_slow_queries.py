@@ -1,7 +1,5 @@
 """Tests that a slow query delays neither the samples nor other guard rails, and is never taken for good."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator

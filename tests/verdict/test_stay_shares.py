@@ -1,7 +1,5 @@
 """Tests ``stay`` objectives: the share of a phase in which an indicator was bad."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A fault that a throttled helper prolonged does not count against the system."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

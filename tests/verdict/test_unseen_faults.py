@@ -1,7 +1,5 @@
 """A long range that still holds the baseline does not pass a system that is broken when the run ends."""
 
-from __future__ import annotations
-
 import pytest
 from synthetic_queries import record_of
 from synthetic_run import S

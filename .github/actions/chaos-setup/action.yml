@@ -5,7 +5,7 @@ runs:
   using: composite
   steps:
     - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
-      with: {python-version: "3.13"}
+      with: {python-version: "3.15"}
     - shell: bash
       run: |
         python -m pip install --disable-pip-version-check --require-hashes --requirement requirements/lab.txt

@@ -1,7 +1,5 @@
 """The functions of the API. Each checks its arguments and calls the same library code as the command line."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The values that the API returns. They are copies, so the internal types can change without breaking callers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field

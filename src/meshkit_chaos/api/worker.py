@@ -4,8 +4,6 @@ Running faults involves signal handlers, forks, and a watchdog that kills a hung
 process, which can have threads, an event loop and handlers of its own. So the worker is a new interpreter in its own session.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os
@@ -18,14 +16,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from multiprocessing.connection import Connection, Pipe, wait
 from types import TracebackType
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from meshkit_chaos.base.errors import CannotRun, ChaosError
 from meshkit_chaos.base.logs import logger, redact
 from meshkit_chaos.environments.commands.processes import pidfd_open
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import CONTEXT_VARIABLE
 
-T = TypeVar("T")
 _CANCEL_POLL_S: Final = 0.05
 _COMMAND: Final = (sys.executable, "-P", "-m", "meshkit_chaos.api.worker_main")
 
@@ -68,7 +65,7 @@ class Worker:
         """Whether a signal ended the worker process, so that it could not clean up."""
         return os.getpid() == self._owner and (self._process.returncode or 0) < 0
 
-    def receive(self, expected_type: type[T], *, cancel: threading.Event | None = None) -> T:
+    def receive[T](self, expected_type: type[T], *, cancel: threading.Event | None = None) -> T:
         """Return the job's value, logging its messages meanwhile. Raises the job's exception.
 
         Once ``cancel`` is set, the job gets SIGTERM.
@@ -114,7 +111,7 @@ class Worker:
                 if cancel is not None and not self._connection.poll(_CANCEL_POLL_S):
                     continue
                 message = self._connection.recv()
-            except (EOFError, ConnectionError):
+            except EOFError, ConnectionError:
                 return None
             if not isinstance(message, _LogMessage):
                 return message

@@ -1,7 +1,5 @@
 """The work that the API hands to a worker process, because it handles signals and forks."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

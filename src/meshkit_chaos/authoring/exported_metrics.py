@@ -1,7 +1,5 @@
 """Load the metrics that lint checks queries against: from a saved file, a URL, or the members of an environment."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

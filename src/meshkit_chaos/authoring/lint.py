@@ -4,8 +4,6 @@ The gate, the notification channels and the HTTP client are imported only for fi
 double the time that it takes to lint a scenario file.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Sequence
@@ -43,6 +41,11 @@ from meshkit_chaos.scenario.project.lookup import current_project, project_or_de
 from meshkit_chaos.scenario.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.scenario.testing.loading import load_tests
 from meshkit_chaos.scenario.yaml.parser import parse_yaml
+lazy from meshkit_chaos.authoring import exported_metrics as loader
+lazy from meshkit_chaos.authoring.exported_metrics import read_configured_metrics
+lazy from meshkit_chaos.authoring.policy_lint import lint_policy_objectives
+lazy from meshkit_chaos.gate.policy.loader import load_overrides, load_policy
+lazy from meshkit_chaos.notify.routes.loader import load_routing
 
 _ENVIRONMENT_KEYS: Final = frozenset({"members", "command", "ports", "joined", "roles"})
 _INHERITANCE_KEYS: Final = frozenset({"extends", "abstract"})
@@ -147,8 +150,6 @@ def _load_exported_metrics(exposition: Path | None, live: str | None, target: st
         raise UsageError(f"{' and '.join(given)} cannot be used together", hint="use only one of them")
     if not given:
         return None
-    from meshkit_chaos.authoring import exported_metrics as loader  # noqa: PLC0415  # see the module docstring
-
     if target is not None:
         return loader.fetch_member_metrics(target)
     return loader.read_saved_metrics(exposition) if exposition is not None else loader.fetch_metrics(str(live))
@@ -175,8 +176,6 @@ def _lint_file(file: Path, data: bytes, context: _LintContext, sources: dict[str
     if keys & {"requirements", "overrides"} or file.name in (POLICY, OVERRIDES):
         return _lint_gate_file(file, data)
     if "routes" in keys or file.name == ROUTES:
-        from meshkit_chaos.notify.routes.loader import load_routing  # noqa: PLC0415  # see the module docstring
-
         name = project_or_defaults(file.parent).name
         return load_routing(data, path=str(file), labels=load_sibling_labels(file), project=name).problems
     if "clusters" in keys:
@@ -206,9 +205,6 @@ def _lint_module_table(file: Path, data: bytes) -> tuple[Problem, ...]:
 
 def _lint_gate_file(file: Path, data: bytes) -> tuple[Problem, ...]:
     """Return the problems of a gate policy or an overrides file, which are distinguished by their keys or names."""
-    from meshkit_chaos.authoring.policy_lint import lint_policy_objectives  # noqa: PLC0415  # see the module docstring
-    from meshkit_chaos.gate.policy.loader import load_overrides, load_policy  # noqa: PLC0415  # see the module docstring
-
     keys = _read_top_level_keys(file, data)
     if "overrides" in keys or (file.name == OVERRIDES and "requirements" not in keys):
         return load_overrides(data, path=str(file), now=SystemClock().wall_ns()).problems
@@ -239,8 +235,6 @@ def _lint_scenarios(
         and environment.value.metrics
         and environment.value.metrics.exposition
     ):
-        from meshkit_chaos.authoring.exported_metrics import read_configured_metrics  # noqa: PLC0415  # see the module docstring
-
         exported = read_configured_metrics(environment.value)
     checked = parse_scenarios(
         data, path=str(file), environment=environment.value, exported=exported, find_rejections=context.check_plan

@@ -1,7 +1,5 @@
 """Append a scenario and its tests to existing files, leaving the rest of their text unchanged."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

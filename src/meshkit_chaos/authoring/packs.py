@@ -3,8 +3,6 @@
 Each directory of ``meshkit_chaos/packs`` is one pack. The heading of its README is its description.
 """
 
-from __future__ import annotations
-
 import difflib
 import importlib.resources
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Lint of a gate policy against the objectives of the scenarios that it selects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path

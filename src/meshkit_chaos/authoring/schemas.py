@@ -1,7 +1,5 @@
 """The JSON Schema of each file type, and the comments that point editors to copies of those schemas in a project."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The CI run that started this process and its URL, from the environment variables that CI systems set."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 from urllib.parse import quote

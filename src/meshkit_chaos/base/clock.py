@@ -4,8 +4,6 @@ Times within a run are nanoseconds of ``CLOCK_MONOTONIC``. All processes of one 
 ``recover`` can compare a recorded deadline with the current time. Wall time is used only for display and for ids.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

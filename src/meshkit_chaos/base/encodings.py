@@ -3,8 +3,6 @@
 Windows PowerShell writes UTF-16, and several Windows editors add a byte order mark to UTF-8.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 

@@ -4,18 +4,15 @@ A plug-in is imported only when a file names it or a schema is written, and a br
 Callers look up their built-in names first, so a plug-in cannot replace one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from functools import cache
 from importlib.metadata import EntryPoint, entry_points
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from meshkit_chaos.base.errors import PluginError
 from meshkit_chaos.base.logs import logger
 
 PluginGroup = Literal["faults", "environments", "channels"]
-T = TypeVar("T")
 
 
 def is_installed(group: PluginGroup, name: str) -> bool:
@@ -31,7 +28,7 @@ def installed_plugins(group: PluginGroup, *, built_in: Container[str]) -> dict[s
     return {name: package for name, package in packages.items() if name not in built_in}
 
 
-def load_plugin(group: PluginGroup, name: str, check: Callable[[Any], T]) -> T:
+def load_plugin[T](group: PluginGroup, name: str, check: Callable[[Any], T]) -> T:
     """Import an installed plug-in, validate the imported object with ``check``, and return the result of ``check``.
 
     Raises PluginError if several packages provide the name, or if the import or the validation fails.
@@ -51,7 +48,7 @@ def load_plugin(group: PluginGroup, name: str, check: Callable[[Any], T]) -> T:
         ) from error
 
 
-def load_all_plugins(group: PluginGroup, load: Callable[[str], T], *, built_in: Container[str]) -> dict[str, T]:
+def load_all_plugins[T](group: PluginGroup, load: Callable[[str], T], *, built_in: Container[str]) -> dict[str, T]:
     """Return the result of ``load`` for the name of each installed plug-in. A broken one is left out, with a warning."""
     loaded = {}
     for name, package in installed_plugins(group, built_in=built_in).items():

@@ -19,8 +19,6 @@
 Any other exception is an internal error, and exits with code 5. Missing data is represented as a value, never as an exception.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 

@@ -5,8 +5,6 @@ the reading direction, or break a parser. The marks that Persian, Hebrew and joi
 templates.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from typing import Final

@@ -1,7 +1,5 @@
 """Facts that change a command's exit code after the command itself has returned or failed."""
 
-from __future__ import annotations
-
 import logging
 import os
 import traceback

@@ -3,8 +3,6 @@
 A command locks its directory, and the kernel releases that lock however the command ends. An unlocked directory is a leftover.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

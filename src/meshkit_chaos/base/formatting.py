@@ -1,7 +1,5 @@
 """Formatting of durations in ns, percentages, lists and tables for display. Numbers have three significant digits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from decimal import ROUND_CEILING, ROUND_FLOOR, ROUND_HALF_EVEN, Context, Decimal
 from typing import Final, Literal
@@ -86,7 +84,7 @@ def format_table(rows: Sequence[Sequence[str]], *, gap: int = 2) -> list[str]:
     Unlike ``rich.table``, it never wraps or cuts a cell, so that the output can be searched line by line.
     """
     widths = [max(map(cell_len, column)) for column in zip(*rows, strict=True)]
-    return [(" " * gap).join(map(set_cell_size, row, widths)).rstrip() for row in rows]
+    return [(" " * gap).join(map(set_cell_size, row, widths, strict=True)).rstrip() for row in rows]
 
 
 def _choose_unit(ns: int) -> tuple[int, str]:

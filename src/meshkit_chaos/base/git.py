@@ -1,7 +1,5 @@
 """Run git. Every git command of the package goes through ``call_git``."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

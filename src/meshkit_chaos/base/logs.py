@@ -3,8 +3,6 @@
 The library only logs. The command line prints the messages on stderr; other programs configure ``logging`` as they like.
 """
 
-from __future__ import annotations
-
 import logging
 import traceback
 from collections.abc import Callable, Iterator
@@ -54,7 +52,7 @@ def redacting_all_loggers() -> Iterator[None]:
         if _redactors and record.name != logger.name:
             try:
                 _redact_record(record)
-            except (TypeError, ValueError, KeyError):  # the arguments do not fit the format, and logging would print them
+            except TypeError, ValueError, KeyError:  # the arguments do not fit the format, and logging would print them
                 record.msg, record.args = redact(f"{record.msg} {record.args}"), None
         return record
 

@@ -1,7 +1,5 @@
 """End a child's process group even if this process is killed."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Iterator

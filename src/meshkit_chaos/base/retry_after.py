@@ -1,7 +1,5 @@
 """Parse the HTTP header ``Retry-After``."""
 
-from __future__ import annotations
-
 import re
 from email.utils import parsedate_to_datetime
 
@@ -14,5 +12,5 @@ def retry_after_seconds(header: str, clock: Clock) -> float | None:
         return int(header)
     try:
         return max(0.0, parsedate_to_datetime(header).timestamp() - clock.wall_ns() / 10**9)
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return None

@@ -1,7 +1,5 @@
 """Read secrets from environment variables."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

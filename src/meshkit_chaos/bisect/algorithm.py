@@ -5,8 +5,6 @@ on the bad build, narrows the range, confirms the culprit by running it and its 
 culprit for a second regression. In a search for a fix, the "culprit" is the commit from which on the failure is gone.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

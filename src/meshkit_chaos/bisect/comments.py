@@ -6,14 +6,12 @@ posted, because untrusted code may have written it.
 This module follows https://docs.github.com/rest/issues/comments and has not been run against the live service.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec import Struct, structs
@@ -43,7 +41,6 @@ MARKER: Final = "<!-- meshkit-chaos compare -->"
 _PAGE_SIZE: Final = 15
 """The number of maximum-length comments that fit into the largest response that is read."""
 _MAX_PAGES: Final = 200
-_T = TypeVar("_T")
 
 
 class _Head(Struct):
@@ -107,7 +104,7 @@ class PullRequestClient:
         """Return whether this tool wrote a pull request comment: it starts with the hidden marker and has our author."""
         return comment.body.startswith(MARKER) and comment.user is not None and comment.user.login == self.author
 
-    def _list_all(self, path: str, kind: type[list[_T]]) -> Iterator[_T]:
+    def _list_all[T](self, path: str, kind: type[list[T]]) -> Iterator[T]:
         """Yield the items from every page of a GitHub list endpoint. Raise CannotRun if there are too many pages."""
         for page in range(1, _MAX_PAGES + 1):
             items = self._request_json("GET", f"{path}?per_page={_PAGE_SIZE}&page={page}", kind)
@@ -118,7 +115,7 @@ class PullRequestClient:
             f"{self.repository}/{path} lists more than {_PAGE_SIZE * _MAX_PAGES} entries, which is the most that is read"
         )
 
-    def _request_json(self, method: str, path: str, kind: type[_T], body: object = None) -> _T:
+    def _request_json[T](self, method: str, path: str, kind: type[T], body: object = None) -> T:
         """Send a GitHub API request and decode the response as ``kind``. Raise CannotRun if it does not match."""
         try:
             return msgspec.convert(self._send_request(method, path, body).parse_json(), kind)

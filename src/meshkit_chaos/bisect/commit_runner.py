@@ -1,7 +1,5 @@
 """Build and run individual commits for ``bisect`` and ``compare``, using the YAML files of one fixed commit."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """Build two commits, run scenarios on them alternately, and write the comparison."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

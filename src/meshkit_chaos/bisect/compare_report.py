@@ -3,8 +3,6 @@
 A result may come from a job that ran untrusted code, so its text is escaped and truncated in the Markdown output.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Literal, get_args
 

@@ -4,8 +4,6 @@ The tests are exact and assume no distribution. All tests in one comparison shar
 scenarios and objectives it covers. Each time is an interval, and only the part of a difference that is certain counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cache
 from itertools import accumulate, combinations_with_replacement, count

@@ -6,8 +6,6 @@ offset therefore does not count against any commit. Commits that no run has dist
 The idea of a distribution that every run refines comes from T. Henderson and others, *Flake aware culprit finding*, ICST 2023.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache

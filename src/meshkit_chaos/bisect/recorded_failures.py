@@ -4,8 +4,6 @@ The range runs from the last good to the first bad commit. If a lasting change e
 change, as the suspects on the scenario's page are.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The contents of the result files ``bisect.json`` and ``compare.json``, in schema version 1."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """Set up a bisect from its options and the history, run it, and write its result files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial

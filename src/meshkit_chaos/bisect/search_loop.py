@@ -1,7 +1,5 @@
 """The main loop of ``bisect``, and the store of its trials, which several machines can share."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Describes a bisect search as text, and as a page that loads nothing and runs no script."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence

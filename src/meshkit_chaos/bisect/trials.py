@@ -1,7 +1,5 @@
 """Single runs of a commit (trials), reduced to the data that a bisect search or a comparison needs."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ Only the builds differ between the runs of ``bisect`` and ``compare``. Every oth
 has no effect on the runs, and neither command may then report that the commits behave the same without naming the file.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What the scenarios of a project need from a CI runner."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path

@@ -2,8 +2,6 @@
 ``--help``.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 

@@ -1,7 +1,5 @@
 """The root command group and its error handling. Each command's module is imported only when it is needed."""
 
-from __future__ import annotations
-
 import json
 import os
 import pkgutil
@@ -20,6 +18,8 @@ from meshkit_chaos.base.exit_status import TRACEBACK_VARIABLE, log_internal_erro
 from meshkit_chaos.base.logs import logger, redact
 from meshkit_chaos.cli.escaping import sanitized_output
 from meshkit_chaos.cli.group import CommandGroup, add_verbosity_options, logging_to_stderr
+lazy from meshkit_chaos.cli.os_errors import convert_os_error
+lazy from meshkit_chaos.verdict.results import find_dirty_runs, is_torn_down
 
 _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
     "Get started": {
@@ -156,7 +156,7 @@ def _call(work: Callable[[], object], *, errors_as_json: bool) -> tuple[int, boo
     except click.ClickException as error:
         error.show()
         return USAGE, True
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         note_stop_signal()
         logger.error("interrupted")
         return 2, True
@@ -183,8 +183,6 @@ def _call(work: Callable[[], object], *, errors_as_json: bool) -> tuple[int, boo
 
 def _report_os_error(error: OSError) -> int:
     """Log an operating system error and return the exit code. An error that the user cannot fix counts as internal."""
-    from meshkit_chaos.cli.os_errors import convert_os_error  # noqa: PLC0415  # every command would load this
-
     user_error = convert_os_error(error)
     if user_error is None:
         log_internal_error(error)
@@ -200,8 +198,6 @@ def _report_dirty_runs(out: Path) -> bool:
 
     Only the journals are read, because any other part of the results may have caused the error.
     """
-    from meshkit_chaos.verdict.results import find_dirty_runs, is_torn_down  # noqa: PLC0415  # every command would load this
-
     runs = find_dirty_runs(out)
     for folder in runs:
         advice = (

@@ -6,8 +6,6 @@ title or a member's log. GitHub recognises ``::name::`` at the start of a line a
 output is escaped instead, so that its value does not change.
 """
 
-from __future__ import annotations
-
 import codecs
 import contextlib
 import io

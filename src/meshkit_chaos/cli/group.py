@@ -1,7 +1,5 @@
 """The class of every command group, log output on stderr, and the options ``--verbose`` and ``--quiet``."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

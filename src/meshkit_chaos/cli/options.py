@@ -1,7 +1,5 @@
 """Options that several commands share, their defaults from the project file, and the parsers of their values."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

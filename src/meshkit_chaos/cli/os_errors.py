@@ -3,8 +3,6 @@
 An ``OSError`` that is unrelated to this machine's files, disks or resource limits is not converted, because it is a bug.
 """
 
-from __future__ import annotations
-
 import errno
 import ssl
 import tempfile

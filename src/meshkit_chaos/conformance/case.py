@@ -4,8 +4,6 @@ A check takes a case and returns nothing. If a rule is violated, it raises ``Bro
 environment or the fault.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import tempfile

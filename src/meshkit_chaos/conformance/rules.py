@@ -3,8 +3,6 @@
 Each rule's function name is published as the name of its check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 

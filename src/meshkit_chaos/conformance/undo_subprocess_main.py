@@ -1,7 +1,5 @@
 """The subprocess of ``undo_elsewhere``: it opens an environment by its directory and runs the actions given as JSON."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

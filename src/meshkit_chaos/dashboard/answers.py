@@ -3,8 +3,6 @@
 Nothing here decides anything. A row is an item of the gate's decision, or the latest result if the gate has no say.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """Which builds the dashboard shows: the newest tested build of each protected branch, and of each release."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 

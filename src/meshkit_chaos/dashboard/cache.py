@@ -1,11 +1,9 @@
 """The dashboard's one cache. Nothing in it is ever updated: ``LiveSources`` replaces the whole cache when an input changes."""
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from meshkit_chaos.history.model import (
     DeployedExecutable,
@@ -18,8 +16,6 @@ from meshkit_chaos.history.model import (
 )
 from meshkit_chaos.slo.json_codec import encode
 
-_Value = TypeVar("_Value")
-
 _CAPACITY: Final = 2048
 
 
@@ -31,7 +27,7 @@ class Cache:
         self._lock = threading.Lock()
         self._entries: OrderedDict[Hashable, tuple[threading.Lock, list[object]]] = OrderedDict()
 
-    def get(self, key: Hashable, compute: Callable[[], _Value]) -> _Value:
+    def get[Value](self, key: Hashable, compute: Callable[[], Value]) -> Value:
         """Return the value of a key, and compute it if it is missing. An error is not cached."""
         with self._lock:
             computing, values = self._entries.setdefault(key, (threading.Lock(), []))
@@ -41,7 +37,7 @@ class Cache:
         with computing:
             if not values:
                 values.append(compute())
-            return cast("_Value", values[0])
+            return cast("Value", values[0])
 
 
 class CachedReader(OverviewReader):

@@ -3,8 +3,6 @@
 The pages and the metric ``environment_state`` show the same values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

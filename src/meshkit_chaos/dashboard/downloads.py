@@ -4,8 +4,6 @@ Names are only looked up in the index, so user input never becomes a file path. 
 is always served as a download rather than as a page.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -7,8 +7,6 @@ Raises UsageError if the directory contains other files, is being written by ano
 symbolic links to directories. Nothing is written outside the directory.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Callable, Iterable, Iterator

@@ -1,10 +1,8 @@
 """Selects the invocations and runs that get their own pages in a static export, which bounds the export's size."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
@@ -14,8 +12,6 @@ DEFAULT_PAGES: Final = 200
 """The number of invocations, and the number of runs, that get their own page by default."""
 _PASS_AGEING: Final = 10
 """How many times faster a pass ages than any other verdict."""
-
-_Key = TypeVar("_Key")
 
 
 class ExportSelection(Struct, frozen=True, kw_only=True):
@@ -56,7 +52,7 @@ def select_pages(reader: OverviewReader, max_runs: int = DEFAULT_PAGES) -> Expor
     )
 
 
-def _prioritize(verdicts: Iterable[tuple[_Key, str]], count: int) -> tuple[_Key, ...]:
+def _prioritize[K, Key](verdicts: Iterable[tuple[K, str]], count: int) -> tuple[K, ...]:
     """Return the ``count`` keys with the lowest age. The age is the position, multiplied for a pass."""
     candidates = islice(verdicts, count * _PASS_AGEING)  # any later key is older than each of the first ``count``
     ages = {key: age * (_PASS_AGEING if verdict == "pass" else 1) for age, (key, verdict) in enumerate(candidates)}

@@ -3,8 +3,6 @@
 A scenario is *missing* if a newer invocation scheduled it but left no result, or if all its results were marked invalid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final, Literal
 

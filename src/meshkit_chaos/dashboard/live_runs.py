@@ -5,8 +5,6 @@ lines are read, in bounded chunks, and symbolic links are not followed. No lock 
 prevent a watchdog from taking over. A run is in progress while its journal has no end and was written to within the last hour.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Connects the dashboard to a history and a repository, for several threads, and notices when either changes."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable, Hashable, Iterator

@@ -3,8 +3,6 @@
 The shards of one nightly run share a column, and a nightly run that did not take place is a gap.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import groupby

@@ -1,7 +1,5 @@
 """What the outbox shows about a failure: whether anyone was notified, and its ticket."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ The template engine escapes all text. Styles and scripts are inlined, and the co
 their digests. A page therefore works from a server, from a disk and as a CI artifact.
 """
 
-from __future__ import annotations
-
 import base64
 import functools
 import hashlib

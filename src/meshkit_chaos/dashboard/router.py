@@ -5,8 +5,6 @@ The server renders one page at a time, and the export renders a bounded selectio
 A page that does not exist is None, never an empty page.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from itertools import chain

@@ -1,7 +1,5 @@
 """What a reader needs to act on a row: the measurement, a small trend, the cause, the ticket and the next steps."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from typing import Final

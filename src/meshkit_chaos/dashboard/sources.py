@@ -1,7 +1,5 @@
 """The data behind the dashboard, with the queries that several pages share. This module only reads, and imports no page."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field

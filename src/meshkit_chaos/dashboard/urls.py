@@ -4,8 +4,6 @@
 reverses that.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Find the reasons to reject a scenario in an environment from the YAML files alone, without starting anything."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Compares the states of members before a run and after its rollback."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

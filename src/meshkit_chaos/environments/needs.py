@@ -4,8 +4,6 @@ A driver lists the needs without looking at the machine. ``doctor``, ``plan`` an
 generated CI jobs obtain their privileges.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 All operations are asynchronous and bounded in time, and every action (lever call) is idempotent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, runtime_checkable

@@ -1,7 +1,5 @@
 """The registry of persistent environments: one directory each, below the user's state directory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

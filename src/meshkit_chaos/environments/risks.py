@@ -1,7 +1,5 @@
 """Risks: ways in which a run could harm something or pass wrongly. Each rejects the run, unless ``accept_risks`` lists it."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The saved deployment has everything needed to restart a member. The directory be
 could have written is rejected.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os
@@ -13,7 +11,7 @@ import re
 import stat
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec import Struct
@@ -28,7 +26,6 @@ STATE: Final = "environment.json"
 LEASE: Final = "lease"
 QUARANTINE: Final = "quarantine.json"
 OPEN_RUN: Final = "open-run"
-T = TypeVar("T", bound=Struct)
 _MARKER: Final = re.compile(r"[0-9A-HJKMNP-TV-Z]{26}")
 
 
@@ -292,7 +289,7 @@ def clear_open_run(folder: Path) -> None:
     (folder / OPEN_RUN).unlink(missing_ok=True)
 
 
-def _load_marker_file(path: Path, kind: type[T], *, fallback: Callable[[str], T]) -> T | None:
+def _load_marker_file[T: Struct](path: Path, kind: type[T], *, fallback: Callable[[str], T]) -> T | None:
     """Decode a JSON file whose presence signals a state, such as a dirty environment. None if it does not exist.
 
     A file that cannot be decoded still counts: ``fallback`` builds the result from its text.
@@ -305,5 +302,5 @@ def _load_marker_file(path: Path, kind: type[T], *, fallback: Callable[[str], T]
         return fallback("")
     try:
         return decode(data, kind)
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         return fallback(data.decode(errors="replace").strip())

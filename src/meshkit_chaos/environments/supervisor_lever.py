@@ -5,8 +5,6 @@ with code 0, or prints why it failed. Stored environments and records name this 
 ``kinds/attached``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import socket

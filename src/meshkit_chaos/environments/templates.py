@@ -1,7 +1,5 @@
 """Fill in the placeholders in an environment's strings, with the values that all kinds share."""
 
-from __future__ import annotations
-
 import difflib
 import ipaddress
 import os

@@ -3,8 +3,6 @@
 Every action is idempotent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """Builders for the inject, revert and effect functions of faults that apply a condition, such as a limit."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from meshkit_chaos.faults.actions import Impose, LeverCall, Lift, Start

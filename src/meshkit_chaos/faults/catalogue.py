@@ -3,8 +3,6 @@
 Each kind is defined once, in terms of actions, in another module of this package.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Iterator, Mapping

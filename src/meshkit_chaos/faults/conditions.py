@@ -4,8 +4,6 @@ Each condition is a value in plain units, and the action that applies it has the
 one kind, the strictest applies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final, Literal, assert_never, cast, get_args

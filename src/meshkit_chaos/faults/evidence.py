@@ -9,8 +9,6 @@ These rules apply to every fault in every kind of environment:
 * While another fault hides the effect, an observation is evidence neither for nor against it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks that a fault's actions affect only its targets, and wrappers that turn a plug-in fault's bugs into messages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final

@@ -4,8 +4,6 @@ A ``Fault`` is only a description. Given an ``Aim`` (the targets, the other memb
 calls. It knows no environment, changes nothing, and raises ValueError for an aim that it cannot be applied to.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Impossible policies are rejected, such as a negative rate, or bursts that are too short for the share of lost packets.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from msgspec import Struct, structs

@@ -4,8 +4,6 @@ A value as written in YAML (``100ms``, ``5%``, ``10mbit``, a number or a word) i
 An invalid value raises ValueError with the expected form. Lint, the faults and ramps all use this module.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Callable, Iterator

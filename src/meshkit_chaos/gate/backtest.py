@@ -1,7 +1,5 @@
 """Replays the gate over past builds, with the history as it was at each of them."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from typing import Final
 

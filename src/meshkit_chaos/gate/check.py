@@ -1,11 +1,9 @@
 """Checks a release: reads the policy, the overrides, git and the history, decides, and records the decision."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import Struct, structs
 
@@ -40,10 +38,8 @@ from meshkit_chaos.history.stores.folder import Store
 from meshkit_chaos.scenario.input_files import OVERRIDES
 from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, ProjectSettings, is_remote
 from meshkit_chaos.slo.json_codec import to_plain_data
-
-if TYPE_CHECKING:
-    from meshkit_chaos.history.store import History
-
+lazy from meshkit_chaos.history.projects.registry import projects_in_index
+lazy from meshkit_chaos.history.store import History
 
 _RECENT_INVOCATIONS: Final = 50
 """How many of another project's newest invocations have their commits looked up in this repository."""
@@ -51,9 +47,6 @@ _RECENT_INVOCATIONS: Final = 50
 
 def reject_renamed_repository(location: str, *, artifacts: str | None) -> None:
     """Raise HistoryProblem if an earlier project tested this repository's commits and neither project has a name."""
-    from meshkit_chaos.gate.evidence.commits import full_hash  # noqa: PLC0415  # starts git
-    from meshkit_chaos.history.projects.registry import projects_in_index  # noqa: PLC0415  # start-up time
-
     if (project := detect_project()).name or not project.repository:
         return
     with open_history(location, artifacts=artifacts, project=NO_PROJECT) as main, main.database.reading() as connection:

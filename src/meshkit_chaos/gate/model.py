@@ -5,8 +5,6 @@ that the build was observed to be bad, and every other code means that evidence 
 JSON document.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from msgspec import Struct

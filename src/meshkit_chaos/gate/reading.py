@@ -1,23 +1,31 @@
 """Read the gate's policy, overrides, scenarios and decisions, from the working tree or from a git ref."""
 
-from __future__ import annotations
-
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy import msgspec
+lazy from msgspec import structs
 
 from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.history.projects.identity import Project, area_of
 from meshkit_chaos.scenario.input_files import OVERRIDES, build_document_error, read_document
 from meshkit_chaos.scenario.project.lookup import find_project_of_policy
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from meshkit_chaos.gate.model import Decision
-    from meshkit_chaos.gate.overrides.model import Overrides
-    from meshkit_chaos.gate.overrides.renewals import OverridesSnapshot
-    from meshkit_chaos.gate.policy.model import Policy
+lazy from meshkit_chaos.gate.evidence.branches import find_policy_branch
+lazy from meshkit_chaos.gate.evidence.commits import read_file_at_ref
+lazy from meshkit_chaos.gate.log.audit import verify_log
+lazy from meshkit_chaos.gate.model import Decision
+lazy from meshkit_chaos.gate.overrides.model import Overrides
+lazy from meshkit_chaos.gate.overrides.provenance import (
+    earlier_versions,
+    locate_commit,
+    may_miss_revocations,
+    versions_with_revocations,
+)
+lazy from meshkit_chaos.gate.overrides.renewals import OverridesSnapshot, snapshot_overrides, with_renewals
+lazy from meshkit_chaos.gate.policy.loader import load_policy, parse_overrides
+lazy from meshkit_chaos.gate.policy.model import Policy
+lazy from meshkit_chaos.slo.json_codec import convert, decode
 
 _MINIMAL_POLICY: Final = '{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}'
 
@@ -27,11 +35,6 @@ def read_policy(file: Path, ref: str | None) -> Policy:
 
     Raises UsageError if the file is missing, and DocumentError with all problems if it is invalid.
     """
-    from msgspec import structs  # noqa: PLC0415  # start-up time
-
-    from meshkit_chaos.gate.evidence.branches import find_policy_branch  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.policy.loader import load_policy  # noqa: PLC0415  # start-up time
-
     if ref is None and not _may_exist(file):
         raise UsageError(
             f"the policy file {file} does not exist",
@@ -54,11 +57,6 @@ def read_overrides_at(file: Path | None, ref: str | None) -> Overrides:
 
     If ``file`` is None and the default file does not exist, there are no overrides. Raises the same errors as ``read_policy``.
     """
-    from msgspec import structs  # noqa: PLC0415  # start-up time
-
-    from meshkit_chaos.gate.overrides.model import Overrides  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.policy.loader import parse_overrides  # noqa: PLC0415  # start-up time
-
     path = file or Path(OVERRIDES)
     if file is None and ref is None and not path.is_file():
         return Overrides()
@@ -80,11 +78,6 @@ def with_review_status(
 
     ``past`` holds the earlier contents of the overrides file that the gate log and the history recorded.
     """
-    from msgspec import structs  # noqa: PLC0415  # start-up time
-
-    from meshkit_chaos.gate.overrides.provenance import locate_commit, may_miss_revocations  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.policy.loader import parse_overrides  # noqa: PLC0415  # start-up time
-
     location = locate_commit(ref, overrides.commit, path, policy=policy)
     if not overrides.entries:
         return structs.replace(
@@ -111,22 +104,16 @@ def _find_revocations_elsewhere(overrides: Overrides, path: Path, policy: Policy
 
     Such a revocation ends an override, whichever branch or older commit the override is read from.
     """
-    from meshkit_chaos.gate.overrides.provenance import versions_with_revocations  # noqa: PLC0415  # starts git
-
     return _find_revocations(overrides, path, versions_with_revocations(path, policy))
 
 
 def find_reverted_revocations(overrides: Overrides, path: Path) -> dict[str, str]:
     """Return the revocations of these overrides in the history of the checked-out commit, by override id."""
-    from meshkit_chaos.gate.overrides.provenance import earlier_versions  # noqa: PLC0415  # starts git
-
     return _find_revocations(overrides, path, earlier_versions("HEAD", path))
 
 
 def _find_revocations(overrides: Overrides, path: Path, versions: Iterable[bytes]) -> dict[str, str]:
     """Return the revocations of these overrides in other versions of their file, by override id."""
-    from meshkit_chaos.gate.policy.loader import parse_overrides  # noqa: PLC0415  # start-up time
-
     others = filter(None, (parse_overrides(data, path=str(path)).value for data in versions))
     ended = {entry.digest: other.revoked[entry.id] for other in others for entry in other.entries if entry.id in other.revoked}
     return {entry.id: ended[entry.digest] for entry in overrides.entries if entry.digest in ended}
@@ -143,10 +130,6 @@ def with_renewal_counts(
 
     The counts come from the file's git history up to ``commits`` and from the recorded states in ``past``.
     """
-    from meshkit_chaos.gate.overrides.provenance import earlier_versions  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.overrides.renewals import snapshot_overrides, with_renewals  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.policy.loader import parse_overrides  # noqa: PLC0415  # start-up time
-
     histories = []
     for commit in commits:
         found = (parse_overrides(data, path=str(path)).value for data in earlier_versions(commit, path))
@@ -175,12 +158,6 @@ def read_override_decisions(files: Iterable[Path], project: Project) -> list[Dec
 
 def _read_decisions_newest_first(file: Path) -> Iterator[Decision]:
     """Yield the decisions in a JSON file or a gate log. Raises UsageError if there is none."""
-    import msgspec  # noqa: PLC0415  # start-up time
-
-    from meshkit_chaos.gate.log.audit import verify_log  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.model import Decision  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.slo.json_codec import convert, decode  # noqa: PLC0415  # start-up time
-
     hint = "pass the output of `gate check --format json`, or its --log file"
     try:
         data = file.read_bytes()
@@ -188,7 +165,7 @@ def _read_decisions_newest_first(file: Path) -> Iterator[Decision]:
         raise UsageError(f"{file} cannot be read: {error.strerror}", hint=hint) from error
     try:
         yield decode(data, Decision)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         chain = verify_log(data)
     else:
         return
@@ -219,7 +196,5 @@ def _read_file_at(file: Path, ref: str | None, *, option: str) -> tuple[bytes | 
     """
     if ref is None:
         return read_document(file), ""
-    from meshkit_chaos.gate.evidence.commits import read_file_at_ref  # noqa: PLC0415  # starts git
-
     found = read_file_at_ref(ref, file, option=option)
     return found.data, found.commit

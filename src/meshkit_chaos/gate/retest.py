@@ -4,8 +4,6 @@ In a retest, the system comes from the commit. The scenario file, its scripts, a
 injecting faults come from the commit that sets the build's limits.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

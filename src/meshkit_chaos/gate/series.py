@@ -1,7 +1,5 @@
 """The series of passes that rule 6 still requires of a build, so that a CI job can run them."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from msgspec import Meta, Struct

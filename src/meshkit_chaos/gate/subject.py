@@ -1,7 +1,5 @@
 """The build that is to be released, and which results and overrides name it (rule 1)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from msgspec import Struct

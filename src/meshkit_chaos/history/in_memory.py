@@ -1,7 +1,5 @@
 """An in-memory history for tests and the gate's self-test, and a view of any history as it was at an earlier time."""
 
-from __future__ import annotations
-
 from bisect import insort
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

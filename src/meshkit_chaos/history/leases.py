@@ -5,8 +5,6 @@ was presumed dead from its successor. Nothing here waits for a holder. A caller 
 lease, and for how long.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Concatenate, Final
 
@@ -16,7 +14,6 @@ from msgspec import Struct
 from meshkit_chaos.history.index import tables as t
 from meshkit_chaos.history.index import writes
 from meshkit_chaos.history.index.database import Database, database_ns
-from meshkit_chaos.history.retry import Params, Value
 from meshkit_chaos.slo import Duration
 
 DIRTY_PREFIX: Final = "dirty: "
@@ -35,7 +32,9 @@ class Lease(Struct, frozen=True, kw_only=True):
     left: int
 
 
-def _with_retry(method: Callable[Concatenate[Leases, Params], Value]) -> Callable[Concatenate[Leases, Params], Value]:
+def _with_retry[**Params, Value](
+    method: Callable[Concatenate[Leases, Params], Value],
+) -> Callable[Concatenate[Leases, Params], Value]:
     """Decorate a lease method to retry while the database is unavailable, because an unreleased lease blocks everyone."""
 
     def wrapper(leases: Leases, /, *args: Params.args, **kwargs: Params.kwargs) -> Value:

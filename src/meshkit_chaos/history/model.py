@@ -5,8 +5,6 @@ durations are nanoseconds. Structs with only strings and numbers are hidden from
 server holds tens of thousands of them and each scan would be a pause.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Sequence
 from itertools import pairwise

@@ -5,8 +5,6 @@ directory, ``s3://bucket/prefix`` or ``git:PLACE#BRANCH``. Other locations are r
 is to be created.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Import, push, pull, export and prune results, for the ``history`` commands and for CI jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass

@@ -3,14 +3,12 @@
 Only idempotent operations may be retried, because a commit may have succeeded although its response was lost.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 from meshkit_chaos.base.clock import Clock, SystemClock
 from meshkit_chaos.base.errors import HistoryProblem
@@ -21,8 +19,6 @@ _LONGEST_PAUSE_S: Final = 10.0
 _SLOW_FAILURE_NS: Final = 15 * 10**9
 _silent: Final[dict[str, tuple[int, HistoryAway]]] = {}
 """The servers that did not answer, with the time at which to try them again."""
-Params = ParamSpec("Params")
-Value = TypeVar("Value")
 
 
 class HistoryAway(HistoryProblem):
@@ -55,7 +51,9 @@ class Retry:
     clock: Clock = field(default_factory=SystemClock)
     sleep: Callable[[float], object] = time.sleep
 
-    def __call__(self, function: Callable[Params, Value], /, *args: Params.args, **kwargs: Params.kwargs) -> Value:
+    def __call__[**Params, Value](
+        self, function: Callable[Params, Value], /, *args: Params.args, **kwargs: Params.kwargs
+    ) -> Value:
         """Call a function, retrying with backoff while the history is unavailable.
 
         When the time is up, this raises a plain HistoryProblem, so that an enclosing retry does not start again.

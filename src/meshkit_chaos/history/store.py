@@ -4,8 +4,6 @@ The index is derived from the stored files, so it can be rebuilt. A bundle and i
 them, and each invocation is indexed in one transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

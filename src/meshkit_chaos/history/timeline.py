@@ -3,11 +3,9 @@
 The gate, the notifications, the dashboard and ``bisect`` all ask here, so that they name the same commits.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
@@ -24,7 +22,6 @@ TRUNK_NAMES: Final = ("main", "master", "trunk")
 """The usual names of a default branch."""
 _BRANCH_PREFIXES: Final = ("refs/heads/", "refs/remotes/origin/", "origin/", "")
 _HASH: Final = re.compile(r"[0-9a-f]+")
-_Entry = TypeVar("_Entry", PastInvocation, PastScenario)
 
 
 def unknown_ancestry(commit: str, other: str) -> bool:
@@ -236,16 +233,16 @@ def _line_of(entry: HistoryEntry) -> Hashable:
     return branch_of(entry), cluster_of(entry)
 
 
-def split_off_late_runs(
-    entries: Sequence[_Entry], is_ancestor: AncestryCheck, *, line_of: Callable[[HistoryEntry], Hashable] = _line_of
-) -> tuple[list[_Entry], list[_Entry]]:
+def split_off_late_runs[Entry: (PastInvocation, PastScenario)](
+    entries: Sequence[Entry], is_ancestor: AncestryCheck, *, line_of: Callable[[HistoryEntry], Hashable] = _line_of
+) -> tuple[list[Entry], list[Entry]]:
     """Split entries into the usual ones, and those that ran after a later commit of the same branch and cluster.
 
     All three lists are sorted newest first.
     """
     tips: dict[Hashable, str] = {}
-    usual: list[_Entry] = []
-    late: list[_Entry] = []
+    usual: list[Entry] = []
+    late: list[Entry] = []
     for entry in reversed(entries):
         line, commit = line_of(entry), commit_hash_of(entry)
         if commit and line in tips and is_ancestor(commit, tips[line]):
@@ -257,9 +254,9 @@ def split_off_late_runs(
     return usual[::-1], late[::-1]
 
 
-def in_commit_order(
-    entries: Sequence[_Entry], is_ancestor: AncestryCheck, *, line_of: Callable[[HistoryEntry], Hashable] = _line_of
-) -> list[_Entry]:
+def in_commit_order[Entry: (PastInvocation, PastScenario)](
+    entries: Sequence[Entry], is_ancestor: AncestryCheck, *, line_of: Callable[[HistoryEntry], Hashable] = _line_of
+) -> list[Entry]:
     """Move each late run of an older commit behind the runs of that commit's descendants. Both lists have the newest first."""
     ordered, late = split_off_late_runs(entries, is_ancestor, line_of=line_of)
     for entry in reversed(late):

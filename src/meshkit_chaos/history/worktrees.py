@@ -1,7 +1,5 @@
 """The choice of the checkout that holds a local history. A history in a linked git worktree is deleted with the worktree."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from msgspec import structs

@@ -6,8 +6,6 @@ to or edit earlier ones. ``key`` identifies a notification permanently: deciding
 never knowingly sent twice.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from msgspec import Struct

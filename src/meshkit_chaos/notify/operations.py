@@ -1,7 +1,5 @@
 """Decide on notifications and deliver them, for the ``notify`` commands and for CI jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

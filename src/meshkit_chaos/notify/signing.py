@@ -5,8 +5,6 @@ The header is ``Meshkit-Chaos-Signature: t=SECONDS,v1=HEX``, where HEX is the HM
 rejects old timestamps.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

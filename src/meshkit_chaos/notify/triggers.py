@@ -1,7 +1,5 @@
 """The triggers of notifications: results, gate decisions, expiring overrides and a missing nightly run."""
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from collections.abc import Callable, Sequence

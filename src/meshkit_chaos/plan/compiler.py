@@ -4,8 +4,6 @@ Everything that can be decided before the run is decided here. Nodes are listed 
 first dot, is the id of its step.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass, field

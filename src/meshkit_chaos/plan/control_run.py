@@ -3,8 +3,6 @@
 A wait for a condition that only a fault would cause continues after its timeout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import assert_never
 

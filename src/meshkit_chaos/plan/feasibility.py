@@ -3,8 +3,6 @@
 ``make_plan`` rejects a scenario with these reasons, and ``lint`` reports them at their steps before anything runs.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable, Iterator
 

@@ -7,8 +7,6 @@ Source: S. Świerczkowski, *On successive settings of an arc on the circumferenc
 (1958).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshkit_chaos.slo import Duration

@@ -3,8 +3,6 @@
 A plan holds everything that is needed to execute and evaluate the run.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Static analysis of which injections certainly overlap, and how many members they take out of service."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshkit_chaos.faults import CATALOGUE, Fault

@@ -1,7 +1,5 @@
 """Find what needs the user's permission: cordoning nodes, destroying data, writing to the system, and heavy loads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Deterministic creation of a run's plan, including its deadlines, from a scenario, an environment and a seed."""
 
-from __future__ import annotations
-
 from typing import Final, assert_never
 
 from meshkit_chaos.base.errors import CannotRun

@@ -1,7 +1,5 @@
 """The reasons why a scenario does not fit the proxies of an environment."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from meshkit_chaos.faults import Fault

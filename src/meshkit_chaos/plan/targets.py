@@ -1,7 +1,5 @@
 """Select the members that a fault targets, by name, role, node, zone and labels."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Collection, Mapping

@@ -1,7 +1,5 @@
 """Checks of whether a scenario's ``upgrade`` and ``rollout`` steps are possible and allowed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ In JUnit, a binary that fails verification is a ``<failure>``. A report without 
 nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from meshkit_chaos.base.escaping import one_line

@@ -4,8 +4,6 @@
 its measured time and its limit, followed by the report paths. Control characters from the input never reach the terminal.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain

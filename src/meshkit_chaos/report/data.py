@@ -1,7 +1,5 @@
 """The input data of the reports: verdicts, and each run's record and indicator time series."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 Each event gets a label, a text and an importance. Events of unknown kinds are described too, and never dropped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Literal
 

@@ -1,7 +1,5 @@
 """The report files of a results directory: verdict.json, junit.xml, summary.md and report.html."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

@@ -1,7 +1,5 @@
 """Terminal text for results in the history: a list of invocations, one in detail, a trend, and a comparison."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final

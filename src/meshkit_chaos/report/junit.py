@@ -8,8 +8,6 @@ CI systems identify a case by ``classname`` and ``name``. The classname therefor
 cluster, so that a pass in one place cannot replace a failure in another. Suite and case names are the same everywhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 It escapes all text and adds the totals. Nothing is ever ``<skipped>``, because CI systems treat that as harmless.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """The labels and formats that all reports share, and the facts that summarise a scenario in one row."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The progress of a run for the live view, accumulated from its journal entries."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

@@ -4,8 +4,6 @@ On a terminal, the view redraws a block for a single run, or one line for each o
 writes the lines of ``ProgressFormatter`` instead. It has no thread or timer, and redraws only when it is called.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import TracebackType
 from typing import Final, Self

@@ -4,8 +4,6 @@ The most important results come first. What does not fit the size limit is omitt
 inside a Markdown construct. All text from YAML files is escaped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Format a run's plan as a text timeline: what happens when, to which members, and how it is reverted."""
 
-from __future__ import annotations
-
 from meshkit_chaos.base.formatting import format_count, format_injection_offset
 from meshkit_chaos.faults import CATALOGUE, ParameterValue
 from meshkit_chaos.plan import (

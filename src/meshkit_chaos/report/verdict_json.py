@@ -4,9 +4,6 @@ The same verdict always gives the same bytes. The ``schema`` number is the forma
 it does not know.
 """
 
-from __future__ import annotations
-
-import inspect
 from typing import Any, Final
 
 import msgspec
@@ -62,9 +59,6 @@ def build_schema_components(*types: type) -> tuple[tuple[dict[str, Any], ...], d
         definition = components[kind.__name__]
         definition["properties"]["schema"] = {"const": SCHEMA_VERSION}
         definition["required"] = ["schema", *definition["required"]]
-    for definition in components.values():
-        if "description" in definition:  # docstrings keep their indentation before Python 3.13
-            definition["description"] = inspect.cleandoc(definition["description"])
     return refs, components
 
 

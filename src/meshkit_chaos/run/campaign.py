@@ -5,8 +5,6 @@ campaign, and anything that was announced but has no result is then reported as 
 affects only its own run, because the next run deploys a new one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from collections.abc import Callable, Collection, Mapping, Sequence

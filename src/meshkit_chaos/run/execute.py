@@ -1,7 +1,5 @@
 """Carry out a ``RunRequest``: select the scenarios, open the environment, run them, and write the reports."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 import os

@@ -1,7 +1,5 @@
 """Progress output for runs, made from their journals."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

@@ -1,7 +1,5 @@
 """The request for a run of scenarios. The command line, CI jobs, the API and bisect all describe their runs with it."""
 
-from __future__ import annotations
-
 import os
 import re
 import secrets
@@ -207,5 +205,5 @@ def portable_path(path: str) -> str:
         return path
     try:
         return str(file.parent.resolve().relative_to(Path.cwd()) / file.name)
-    except (ValueError, OSError):  # the file is elsewhere, or the working directory was deleted
+    except ValueError, OSError:  # the file is elsewhere, or the working directory was deleted
         return path

@@ -3,8 +3,6 @@
 A run aborts and rolls back on the first signal. ``SignalLatch`` catches the signals that arrive while no run is active.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -4,8 +4,6 @@ A path that is not in the table affects every scenario, and a scenario without m
 therefore costs time, but never hides a failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 

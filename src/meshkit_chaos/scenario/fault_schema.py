@@ -1,7 +1,5 @@
 """The JSON Schema of fault steps: the names of the faults, and the parameters of each."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Read the user's YAML files from disk with a size limit, and report all their problems in one error."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -44,7 +42,7 @@ def read_if_possible(path: str) -> bytes | None:
     """Return the bytes of a user's YAML file, or None if it is not a regular file that can be read."""
     try:
         return read_document(Path(path)) if Path(path).is_file() else None
-    except (OSError, UsageError):
+    except OSError, UsageError:
         return None
 
 

@@ -3,8 +3,6 @@
 The schema covers only structure. References, queries and the fit with an environment are checked by lint.
 """
 
-from __future__ import annotations
-
 import json
 from functools import cache
 from typing import Any, Final, Literal

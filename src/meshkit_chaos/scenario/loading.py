@@ -4,8 +4,6 @@ Each takes a file's bytes and the path to show in messages. It returns the froze
 once. The caller reads the file.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The frozen model of a scenario file, and facts that follow from it, such as its number of steps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, Literal, assert_never
 

@@ -4,8 +4,6 @@ Names are the same if they differ only in case, Unicode form or white space. Nam
 *Jörg* and *Joerg*, are only similar: they count as different, and lint warns about them.
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Iterable
 from fnmatch import fnmatchcase

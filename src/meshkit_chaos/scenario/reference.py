@@ -3,8 +3,6 @@
 It is built from the schemas and the rule table, so that it always matches them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -145,7 +143,7 @@ def _describe_basic_type(schema: dict[str, Any]) -> str:
             items = _describe_type(schema["items"])
             return f"list of ({items})" if " or " in items else f"list of {items}"
         case "object":
-            values = [*schema.get("patternProperties", {}).values(), schema.get("additionalProperties")]
+            values: list[Any] = [*schema.get("patternProperties", {}).values(), schema.get("additionalProperties")]
             return f"mapping: name to {_describe_type(values[0])}"
         case "integer":
             return "integer"

@@ -1,7 +1,5 @@
 """Select the scenarios of a file by id, glob pattern or tag."""
 
-from __future__ import annotations
-
 import difflib
 import logging
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ PHASE``. The name of an existing indicator can replace the query and threshold. 
 expected form.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 There are no escapes and no defaults: every ``${`` must start a known reference.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Only non-default values and indicators that are in use are written. Callers shou
 field that this module does not know would be lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final, assert_never
 

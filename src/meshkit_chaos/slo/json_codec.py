@@ -3,16 +3,12 @@
 Keys keep their declaration order and floats use their shortest exact form, so equal values give equal bytes.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from meshkit_chaos.slo.quantities import Duration, Ratio
-
-T = TypeVar("T")
 
 
 def _encode_hook(value: object) -> str:
@@ -43,7 +39,7 @@ def encode_pretty(value: object) -> bytes:
     return msgspec.json.format(_ENCODER.encode(value), indent=2) + b"\n"
 
 
-def decode(data: bytes | str, target_type: type[T]) -> T:
+def decode[T](data: bytes | str, target_type: type[T]) -> T:
     """Decode JSON strictly into the given type.
 
     Raises msgspec.DecodeError or msgspec.ValidationError, which are both ``msgspec.MsgspecError``.

@@ -1,7 +1,5 @@
 """Lookup of JSON values by paths such as ``header.member_id``, ``peers.0.name`` or ``checks["a.b"].status``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from functools import lru_cache

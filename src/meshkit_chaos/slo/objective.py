@@ -1,7 +1,5 @@
 """Indicators (SLIs), which are measured numbers with a threshold, and objectives (SLOs) on them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """Health checks of a member over HTTP, over TCP or by a command, and the probes that repeat them."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, Literal
 

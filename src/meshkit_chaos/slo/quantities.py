@@ -1,7 +1,5 @@
 """Types for durations and ratios, so that the unit of a number never has to be guessed."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache, total_ordering
 from typing import Final

@@ -1,7 +1,5 @@
 """The threshold that defines which values of an indicator are good."""
 
-from __future__ import annotations
-
 import math
 import operator
 import re

@@ -1,7 +1,5 @@
 """Workloads: clients whose history is checked against a consistency model, and request loads, which only record outcomes."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from msgspec import UNSET, Struct, UnsetType

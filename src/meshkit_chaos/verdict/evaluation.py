@@ -5,8 +5,6 @@ Assumptions are evaluated first, then the run's outcome and the state of its env
 the error, and an unreadable record is invalid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 

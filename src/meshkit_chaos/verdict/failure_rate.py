@@ -9,8 +9,6 @@ Sources: A. Wald, *Sequential Tests of Statistical Hypotheses*, Annals of Mathem
 C. J. Clopper, E. S. Pearson, *The Use of Confidence or Fiducial Limits*, Biometrika 26 (1934).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """The injection windows that objectives count from, including those that a control run left out."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from meshkit_chaos.plan.nodes import OmittedFaultNode

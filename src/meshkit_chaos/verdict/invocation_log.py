@@ -3,8 +3,6 @@
 Scenarios and runs are logged before they start, so that any that never ran can be reported as missing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from itertools import pairwise
@@ -211,7 +209,7 @@ def read_invocation_log(folder: Path) -> tuple[Line, ...]:
     for raw in path.read_bytes().splitlines():
         try:
             lines.append(convert(msgspec.json.decode(raw), Line))
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             break
     if not lines or not isinstance(lines[0], InvocationStarted):
         raise JournalDamaged(f"{path} does not begin with invocation.started")

@@ -4,8 +4,6 @@ Within one run, the order is ``not-run > invalid > fail > inconclusive > pass``.
 a run without findings is inconclusive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, Literal
 

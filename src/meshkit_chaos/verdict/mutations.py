@@ -9,8 +9,6 @@ A mutation changes the series that the indicator's query selects, from the injec
 values.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The beginning of a record, which shows whether a failure was already proven when something went wrong."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from meshkit_chaos.slo.consistency.jepsen_format import events_before

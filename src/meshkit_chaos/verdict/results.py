@@ -1,7 +1,5 @@
 """Load the results of an invocation from its directory, by evaluating only its log and its run records."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

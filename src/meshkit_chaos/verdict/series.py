@@ -3,8 +3,6 @@
 Anything that the run did not record is unknown, and raises no error.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import difflib
 import re

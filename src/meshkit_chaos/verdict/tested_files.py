@@ -1,7 +1,5 @@
 """The lists of paths and hashes that a run records, how two of them differ, and why a run did not test its commit."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from typing import Final, Literal, NamedTuple

@@ -6,8 +6,6 @@ and GitHub Pages (directories). `act` does not support the queue length of a con
 so those are not tested.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

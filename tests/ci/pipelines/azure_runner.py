@@ -5,8 +5,6 @@ that an agent would give it. The tasks (checkout, UsePythonVersion, PublishTestR
 stand-ins that keep the relevant part of their contract. Anything unsupported raises an error, so no step is skipped silently.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Fixtures for the pipeline tests."""
 
-from __future__ import annotations
-
 import importlib.util
 from pathlib import Path
 

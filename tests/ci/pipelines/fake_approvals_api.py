@@ -1,7 +1,5 @@
 """Fake GitHub and Azure APIs that report who approved a run's protected environment, as the release gates query them."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

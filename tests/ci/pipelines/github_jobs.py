@@ -8,8 +8,6 @@
 The test supplies the outcome of each job's steps. Every `if`, `needs` and `outputs` comes from the real workflow.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

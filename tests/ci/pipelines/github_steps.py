@@ -4,8 +4,6 @@ To cancel, the runner sends SIGINT to the step's entry process, SIGTERM 7.5 s la
 that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

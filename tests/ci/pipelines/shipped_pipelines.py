@@ -1,7 +1,5 @@
 """Provides this repository's own pipeline files and the files that are generated for users."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path

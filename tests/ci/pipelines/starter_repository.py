@@ -1,7 +1,5 @@
 """A new repository with the simulated starter project and a bare origin, for tests that run whole pipelines."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for identifying an override's approver: only another person's approval, recorded by the platform, counts."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

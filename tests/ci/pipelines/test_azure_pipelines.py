@@ -1,7 +1,5 @@
 """Runs every script step of the generated Azure pipelines against the simulated environment."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that cancelling a nightly run during a fault leaves nothing of the lab behind, whichever signals it takes."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for CI annotations: within the service's limits, most urgent first, and safe from command injection."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`pipelines check` verifies the release jobs that the project file declares, on every platform."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

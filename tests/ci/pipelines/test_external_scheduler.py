@@ -1,7 +1,5 @@
 """Runs the guide's script for an external scheduler, which reports a missing nightly run if the forge stops its schedules."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Goes from an empty repository to a gated release under `act`, with the guide's release workflow and no edited file."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Runs this repository's own GitHub workflows and its composite action with `act`."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`pipelines init gitlab` keeps the user's files, and `pipelines check` reads GitLab's YAML dialect."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs the generated GitLab pipeline, unedited, under gitlab-ci-local."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Runs the shell commands of the documented Jenkinsfile with Jenkins's variables. Jenkins itself is not run."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

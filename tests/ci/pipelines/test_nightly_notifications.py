@@ -5,8 +5,6 @@ The environment is simulated, and the planted regression is a limit that it miss
 validate every request.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """Fuzzes `pipelines check`: a file of any structure is checked or rejected, and never causes a traceback."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 

@@ -1,7 +1,5 @@
 """Tests `pipelines check` on whole repositories: the gate, the policy, the project file, and the effect of each hint."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess
@@ -371,7 +369,7 @@ SUPPORTED_EDITS = {
         BEFORE_REPORT: "- bash: ./vpn-up.sh\n      ",
         "jobs:": "jobs:\n  - {job: own, steps: [{bash: ls}]}",
     },
-    GITLAB: {"timeout: 30m": "timeout: 1h\n  tags: [mesh]", "python:3.13": "own", r"\Z": "own: {script: ls}\n"},
+    GITLAB: {"timeout: 30m": "timeout: 1h\n  tags: [mesh]", "python:3.15": "own", r"\Z": "own: {script: ls}\n"},
 }
 
 

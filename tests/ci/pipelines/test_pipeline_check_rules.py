@@ -1,7 +1,5 @@
 """Tests that `pipelines check` finds and locates edits that hide failures, and finds none in the shipped files."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

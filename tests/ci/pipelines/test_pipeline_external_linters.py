@@ -1,7 +1,5 @@
 """Runs actionlint, zizmor and the platforms' schemas on our own pipeline files and on those generated for users."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

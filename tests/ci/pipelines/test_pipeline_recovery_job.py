@@ -1,7 +1,5 @@
 """Tests each platform's generated recovery job against an attached environment."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

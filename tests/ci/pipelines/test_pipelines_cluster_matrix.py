@@ -1,7 +1,5 @@
 """Tests for `pipelines init --matrix`: one job per cluster with only its own secrets, and one gate decision."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -2,8 +2,6 @@
 check`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

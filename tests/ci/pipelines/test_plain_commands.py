@@ -1,7 +1,5 @@
 """A step that calls meshkit-chaos must be one plain command."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Tests that publishing results with a leaked secret withholds the secret and does not succeed."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

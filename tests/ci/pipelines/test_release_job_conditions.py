@@ -1,7 +1,5 @@
 """Tests that a release job runs exactly when the gate opens, by applying GitHub's job skipping rules to the workflows."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Generated jobs get the privileges and credentials that their scenarios need, and no others."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for the binaries page: which build changed a binary's size, and how sizes are formatted."""
 
-from __future__ import annotations
-
 import pytest
 from gate_builders import HOUR, NOW
 

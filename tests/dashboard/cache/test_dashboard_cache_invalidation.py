@@ -1,7 +1,5 @@
 """Tests that cached pages equal uncached pages after any ingest, change or prune."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Tests for the cache when the database is restored, replaced, a replica, or missing its triggers."""
 
-from __future__ import annotations
-
 import contextlib
 import sqlite3
 import subprocess

@@ -1,7 +1,5 @@
 """Tests that no build is suspected when a setting changed together with the commit."""
 
-from __future__ import annotations
-
 import re
 
 from gate_builders import make_result, make_run

@@ -1,7 +1,5 @@
 """Tests for the coverage page: which modules were tested under which faults, and how long ago."""
 
-from __future__ import annotations
-
 import pytest
 from gate_builders import NOW, make_history, make_policy, make_result, make_run
 from msgspec import structs

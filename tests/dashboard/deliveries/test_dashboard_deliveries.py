@@ -1,7 +1,5 @@
 """Tests for the pagination of the deliveries page: order, completeness and page size."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

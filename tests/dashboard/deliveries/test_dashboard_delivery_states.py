@@ -1,7 +1,5 @@
 """Tests for how delivery states are shown: which need attention, and which count as success."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the gate page: the decision log, its findings, override usage, and altered logs."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

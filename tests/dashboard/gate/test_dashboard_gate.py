@@ -3,8 +3,6 @@
 ``gate_repository`` compares them with a real repository, records and log.
 """
 
-from __future__ import annotations
-
 from gate_builders import NOW, make_decision, make_policy
 from test_gate_situations import POLICIES, history_for_row, load_rows, overrides_for_row
 

@@ -1,7 +1,5 @@
 """Tests that many nightly runs and scenarios are split into small pages without loss, both served and exported."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from urllib.parse import urljoin

@@ -1,7 +1,5 @@
 """Tests that the grid marks branches, and that a renamed scenario keeps its history."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

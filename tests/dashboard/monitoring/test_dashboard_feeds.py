@@ -1,7 +1,5 @@
 """Tests for metrics, badges and alert rules: green needs evidence, and untrusted text never becomes markup."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

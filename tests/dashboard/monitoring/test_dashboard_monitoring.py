@@ -1,7 +1,5 @@
 """Tests of the Grafana dashboard and the alert rules against a real Prometheus and a real PostgreSQL."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

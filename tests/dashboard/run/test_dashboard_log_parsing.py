@@ -1,7 +1,5 @@
 """Tests for parsing member logs: timestamp and level formats, placement on the run's clock, and arbitrary bytes."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests for member logs on the run page: placement, selection, counts and the page size limit."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Browser tests for the run page, where one time range controls the charts, the journal and the member logs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

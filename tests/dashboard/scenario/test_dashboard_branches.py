@@ -1,7 +1,5 @@
 """Tests for the page of a scenario that runs on several branches: it describes one branch and lists the others separately."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Tests for the scenario page: reported changes, suspects, related events, and what it must never hide."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Tests for the dashboard search: what it finds, by which terms, and its size limits."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the pagination of API responses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

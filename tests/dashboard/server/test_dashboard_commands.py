@@ -1,7 +1,5 @@
 """Tests for the dashboard commands: writing monitoring files, and starting and stopping the server."""
 
-from __future__ import annotations
-
 import http.client
 import re
 import signal

@@ -1,7 +1,5 @@
 """Tests the server with two hundred concurrent readers while results are being written."""
 
-from __future__ import annotations
-
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for error responses: HTML pages for browsers, plain text for terminals and JSON for the API."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

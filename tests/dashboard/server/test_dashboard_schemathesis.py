@@ -1,7 +1,5 @@
 """Tests the API against its OpenAPI document, with requests that schemathesis generates."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests for the dashboard server: its responses, the requests that it rejects, and read-only access."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import hashlib

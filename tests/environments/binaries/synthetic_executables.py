@@ -1,7 +1,5 @@
 """Builders for small, valid executables with whichever sections, libraries or signatures a test needs."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 

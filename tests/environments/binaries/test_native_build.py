@@ -1,7 +1,5 @@
 """Tests for ``native build`` and ``native compare``: build output is verified, and any problem fails the pipeline."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests on synthetic executables for how a file is classified, on what evidence, and why it is rejected."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that real programs from many toolchains are classified or rejected for the right reason."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests for deploying members from an environment's binaries: what is run, recorded, rejected and restarted."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import shutil

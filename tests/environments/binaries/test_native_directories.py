@@ -1,7 +1,5 @@
 """Tests for builds that are directories: their digest, their copies, and members that run from them."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

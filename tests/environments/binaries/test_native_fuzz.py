@@ -1,7 +1,5 @@
 """Fuzz tests for hostile executables: whatever the headers claim, classification ends quickly and never crashes."""
 
-from __future__ import annotations
-
 import contextlib
 import struct
 import tracemalloc

@@ -1,7 +1,5 @@
 """Tests for a pipeline with a native build, run by ``act``: a failed build fails the job, and the gate names it."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests that a binary runs exactly as it was verified, and that no replacement is ever run."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import stat

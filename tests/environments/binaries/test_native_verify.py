@@ -1,7 +1,5 @@
 """Tests for verifying real files: neighbouring files, paths that are not regular files, and ``native verify``."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Access to a running test cluster: its API, and the true state of its nodes, without using the tool under test."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json
@@ -17,13 +15,11 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import TypeVar
 
 from cluster_images import Files, image_archive
 
 from meshkit_chaos.environments.network.isolated.namespaces import CLONE_NEWNET, OWN_NETWORK, enter_namespace
 
-T = TypeVar("T")
 CONTROL_PLANE = "control-plane"
 ZONES = {"n1": "z1", "n2": "z1", "n3": "z2"}
 CGROUPS = Path("/sys/fs/cgroup")
@@ -43,7 +39,7 @@ def output_of(*words: object, stdin: str | bytes = b"", check: bool = True) -> s
     return done.stdout.decode(errors="replace")
 
 
-def eventually(check: Callable[[], T | None], *, what: str | Callable[[], str], within: float = 180) -> T:
+def eventually[T](check: Callable[[], T | None], *, what: str | Callable[[], str], within: float = 180) -> T:
     """Poll ``check`` until it returns a true value, and return that. A failed command or request counts as false."""
     deadline, failure = time.monotonic() + within, ""
     while True:

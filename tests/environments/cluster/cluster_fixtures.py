@@ -3,8 +3,6 @@
 To use them in another directory, import all four, as ``conftest.py`` does here.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Container images for the test cluster, built from this machine's programs."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

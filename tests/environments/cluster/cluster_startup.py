@@ -1,7 +1,5 @@
 """Configuration and start of the test cluster's network, control plane and nodes."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

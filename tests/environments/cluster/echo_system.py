@@ -1,7 +1,5 @@
 """A small system on the test cluster, with its files for the tool, and measurements that do not use the tool."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Deploys the examples on the test cluster, and runs the commands that a new user would type."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Measures the packs' indicators with direct requests to each pod, and evaluates objectives without the product's code."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -4,8 +4,6 @@ Each node and the control plane is a set of unnamed Linux namespaces, with no ro
 port on 127.0.0.1 to the API server and provisions volumes. Set MESHKIT_CHAOS_TEST_CLUSTER to the folder to run tests on it.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import http.client

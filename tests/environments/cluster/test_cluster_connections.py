@@ -1,7 +1,5 @@
 """Checks and client programs reach members through the API server's proxy and through port-forwards."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """After the runner and its watchdog are killed, faults expire on time, and ``recover`` on another machine repairs the rest."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Runs that deploy their own namespace, and the script of the example Job."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

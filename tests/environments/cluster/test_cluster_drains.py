@@ -1,7 +1,5 @@
 """Faults select members by node, zone and label, and a drain moves only the members."""
 
-from __future__ import annotations
-
 import pytest
 from cluster_access import eventually
 from echo_system import EchoSystem, budget, step, workload

@@ -1,7 +1,5 @@
 """The verdicts of runs on pods match the ground truth, also when a kubelet or the API server stalls."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """CPU and memory limits reach the cgroups on the nodes, and are really gone when a run reports a clean end."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """The kubelet treats a paused member as it treats one that hangs."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

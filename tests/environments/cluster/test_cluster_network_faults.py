@@ -1,7 +1,5 @@
 """The built-in injector's network faults affect the packets that the tests themselves send from the pods."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

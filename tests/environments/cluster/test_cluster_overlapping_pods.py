@@ -1,7 +1,5 @@
 """Tests that a Deployment's old and new pods are both measured while they overlap."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

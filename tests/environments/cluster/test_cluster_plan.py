@@ -1,7 +1,5 @@
 """``plan`` reads the pods, and the account from ``env rbac`` can do no more than the scenarios need."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

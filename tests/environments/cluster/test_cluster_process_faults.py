@@ -1,7 +1,5 @@
 """The built-in injector freezes, kills and stops members, as seen in the processes on the nodes."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """A pod's Ready status lags behind its probe in both directions."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

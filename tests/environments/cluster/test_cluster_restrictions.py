@@ -1,7 +1,5 @@
 """Clusters that block the API server's proxy, as EKS and Istio do, or reject invalid image names, as Kyverno does."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

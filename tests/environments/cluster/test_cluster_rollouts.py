@@ -1,7 +1,5 @@
 """``rollout`` and a Deployment's ``upgrade`` are compared with a rollout that ``kubectl`` starts under a loop of requests."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Whole runs on the cluster give the verdict and the reason that the system's behaviour calls for."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The upgrade fault on a real cluster, with only the rights that ``env rbac`` prints."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

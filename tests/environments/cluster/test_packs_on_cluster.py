@@ -4,8 +4,6 @@ Use ``-s`` to see each verdict, and set MESHKIT_CHAOS_TEST_SCENARIOS to a regula
 On a busy machine, MESHKIT_CHAOS_TEST_REACH=direct probes the pods without the API server, as a job in the cluster does.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

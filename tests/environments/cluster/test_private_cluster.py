@@ -1,7 +1,5 @@
 """The test cluster behaves like a real one, shows the truth on its nodes, and leaves nothing behind."""
 
-from __future__ import annotations
-
 import subprocess
 from functools import partial
 from pathlib import Path

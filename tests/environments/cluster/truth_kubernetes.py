@@ -3,8 +3,6 @@
 The truth comes from the members' heartbeats and from their processes in /proc, so it does not depend on the stalled daemons.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

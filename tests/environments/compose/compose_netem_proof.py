@@ -1,7 +1,5 @@
 """Integration test of netem faults between containers. ``.ci/guest`` runs it on a kernel that has netem."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

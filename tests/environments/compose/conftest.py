@@ -1,7 +1,5 @@
 """Fixtures that give each test worker its own Docker Engine and run tests in that Engine's network namespace."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

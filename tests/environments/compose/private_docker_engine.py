@@ -1,7 +1,5 @@
 """A real Docker Engine for the tests, in its own network namespace, with images built from local programs."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

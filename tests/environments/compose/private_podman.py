@@ -1,7 +1,5 @@
 """A real Podman behind its Docker-compatible socket, in its own network namespace."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A proxy for a Unix socket that delays data. It copies bytes, so streams and hijacked connections work through it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """A Compose project of small web servers, with helpers to send and count datagrams between its containers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

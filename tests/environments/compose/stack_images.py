@@ -1,7 +1,5 @@
 """Images for the Compose projects in ``stacks``, made from the programs on this machine."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for Compose members that run a directory build, or an image that is built from a commit."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for Compose environments that need no Engine: lint, the per-run project, and the choice of Compose binary."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Conformance checks on real containers. ``MESHKIT_CHAOS_COMPOSE=all`` runs every check for every fault."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 ``MESHKIT_CHAOS_COMPOSE=all`` kills at 60 seeded times instead of a dozen.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

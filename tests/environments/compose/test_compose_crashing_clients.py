@@ -1,7 +1,5 @@
 """Tests with clients and sidecars that crash when their server is down."""
 
-from __future__ import annotations
-
 import pytest
 from lab_runs import Sandbox, wait_for
 from private_docker_engine import PrivateEngine, run_checked

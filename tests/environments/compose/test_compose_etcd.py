@@ -3,8 +3,6 @@
 ``MESHKIT_CHAOS_COMPOSE=all`` runs every scenario that does not need netem.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests that realistic Compose files and remote Engines either work or are rejected with a reason."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

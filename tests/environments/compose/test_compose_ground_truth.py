@@ -1,7 +1,5 @@
 """The verdicts of runs on containers match the ground truth, also when the Docker Engine is slow."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

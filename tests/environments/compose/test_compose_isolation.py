@@ -1,7 +1,5 @@
 """Tests that a run's project works as under ``compose up``, and leaves the team's own stack alone."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for network faults between containers, with packets counted at the containers' sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that other containers, inside or outside the project, are neither left broken nor mistaken for members."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Tests that a slow or unavailable Engine is not blamed on the mesh, and that nothing is left on it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """A colleague's change during a run is named, and gives neither a pass nor a fail."""
 
-from __future__ import annotations
-
 import pytest
 from private_docker_engine import run_checked
 from small_compose_project import STAGING, mesh_of, running_project, shell_service, write_scenario

@@ -1,7 +1,5 @@
 """Tests that neither a run nor its watchdog undoes what the owner of a running project does."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

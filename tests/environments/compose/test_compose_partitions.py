@@ -1,7 +1,5 @@
 """Tests that a network fault holds for the whole project and through restarts, or else gives no pass."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests for the pipelines that ``pipelines init`` writes for a Compose project, run by ``act`` on a real Engine."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

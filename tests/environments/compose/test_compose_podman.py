@@ -1,7 +1,5 @@
 """Compose environments on real Podman: the imported tests, which otherwise run on Docker, and what only Podman does."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

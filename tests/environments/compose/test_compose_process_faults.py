@@ -1,7 +1,5 @@
 """Faults on a single process whose exit also ends its container."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of a proxy between containers, on a real Docker Engine."""
 
-from __future__ import annotations
-
 import pytest
 from lab_runs import Sandbox
 from private_docker_engine import PrivateEngine

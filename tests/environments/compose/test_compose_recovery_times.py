@@ -1,7 +1,5 @@
 """No part of a container's recovery time is left out because the tool was still busy with the revert."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

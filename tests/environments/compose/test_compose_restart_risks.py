@@ -1,7 +1,5 @@
 """A run on a running project prevents or announces what a restart would break."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """Tests that a running project is exactly as before after a run, or that the run reports it as dirty."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for replicated services, one-off clients, workloads, single processes, incidents and logs in containers."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A copy of a service that can use the Docker API must not act on the team's own stack."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshkit_chaos.environments.kinds.compose.engine.containers import Container

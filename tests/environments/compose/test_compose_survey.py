@@ -1,7 +1,5 @@
 """Tests for finding what a Compose project shares with its host, which need no Engine."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

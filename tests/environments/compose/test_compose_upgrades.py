@@ -1,7 +1,5 @@
 """The upgrade fault on a real Docker Engine, in a run's own project and in one that is already running."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Missing statistics are no evidence that a container was not throttled."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 

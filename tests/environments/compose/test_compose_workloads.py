@@ -1,7 +1,5 @@
 """Tests that workloads reach a real Redis in a container, and report the writes that it loses."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -3,8 +3,6 @@
 Each verdict is compared with the logs of the system itself.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -3,8 +3,6 @@
 Only the tool goes through the slow proxy. The truth comes from the members' heartbeats and from the Engine's own events.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

@@ -1,7 +1,5 @@
 """Fixtures that keep tests away from the developer's own cluster."""
 
-from __future__ import annotations
-
 import gc
 import warnings
 from collections.abc import Iterator

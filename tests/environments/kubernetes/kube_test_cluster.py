@@ -1,7 +1,5 @@
 """Helpers to start a fake Kubernetes cluster with a mesh in it, and to open environments on that cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import functools

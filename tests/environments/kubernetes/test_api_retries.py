@@ -1,7 +1,5 @@
 """Tests for how the API client retries and reports rejected requests, with scripted responses in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Tests that commands act only on the chosen cluster, and that an undo goes to the cluster of its fault."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests for realistic kubeconfigs, each used over TLS against a local server that only authenticates requests."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """Conformance checks of the Chaos Mesh backend for each workload type, running or deployed, and for every fault."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

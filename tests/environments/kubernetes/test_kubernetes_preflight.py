@@ -1,7 +1,5 @@
 """Tests for what is rejected before anything changes: by lint, by the plan, and after querying the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

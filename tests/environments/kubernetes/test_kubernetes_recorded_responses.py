@@ -3,8 +3,6 @@
 The client must parse them, and the fake cluster must give the same responses.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Tests that manifests are read the way kubectl reads them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

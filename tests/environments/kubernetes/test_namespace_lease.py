@@ -1,7 +1,5 @@
 """Tests for rollback state that is kept in the cluster: fault durations, the Lease, and takeover by a later run."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

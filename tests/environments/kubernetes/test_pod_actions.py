@@ -1,7 +1,5 @@
 """Tests for each action on pods: its requests, the evidence of its effect, and its handling of cluster failures."""
 
-from __future__ import annotations
-
 import asyncio
 from decimal import Decimal
 from pathlib import Path

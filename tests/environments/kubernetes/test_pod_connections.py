@@ -1,7 +1,5 @@
 """Tests for the routes to a member: the API server's proxy and the pod's own address."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

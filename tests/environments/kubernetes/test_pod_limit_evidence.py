@@ -1,7 +1,5 @@
 """Tests that the script which measures a pod's limits understands both versions of cgroups."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from dataclasses import replace

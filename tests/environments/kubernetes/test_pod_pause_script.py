@@ -1,7 +1,5 @@
 """Tests for the pause helper's script on real processes, in a cgroup that is named like a container's."""
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """Tests that the timer of a ``recover`` objective starts with a pod's first container."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshkit_chaos.base.clock import ManualClock, format_iso

@@ -1,12 +1,9 @@
 """Fixtures that create real isolated networks and check that nothing of them is left."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from network_traces import NetworkTraces
@@ -20,9 +17,8 @@ from meshkit_chaos.environments.network.isolated.messages import assign_addresse
 from meshkit_chaos.faults import SWITCH, Unshape
 from meshkit_chaos.scenario.environment.model import NetworkSettings as Network
 
-T = TypeVar("T")
 NAMES = ("a", "b", "c")
-WithLab = Callable[[Callable[[Lab], Awaitable[T]]], T]
+type WithLab[T] = Callable[[Callable[[Lab], Awaitable[T]]], T]
 
 
 @pytest.fixture(scope="session")
@@ -49,7 +45,7 @@ def isolated_network_in(folder: Path) -> Iterator[Lab]:
 
 
 @pytest.fixture
-def with_new_lab(possible: None, tmp_path_factory: pytest.TempPathFactory) -> WithLab[T]:
+def with_new_lab[T](possible: None, tmp_path_factory: pytest.TempPathFactory) -> WithLab[T]:
     """Return a function that runs ``work`` on a new isolated network."""
 
     def execute(work: Callable[[Lab], Awaitable[T]]) -> T:
@@ -66,7 +62,7 @@ def shared_lab(possible: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
 
 
 @pytest.fixture
-def with_lab(shared_lab: Lab) -> WithLab[T]:
+def with_lab[T](shared_lab: Lab) -> WithLab[T]:
     """Return a function that runs ``work`` on the shared network, cleared of layers.
 
     A test that may leave packets in flight must use ``with_new_lab`` instead.

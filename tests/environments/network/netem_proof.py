@@ -3,8 +3,6 @@
 The bounds are wide because the emulated CPU is slow. The tests show that each policy affects only its link and can be removed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Detection of what an isolated network could leave on the machine, ignoring other networks that run there."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Synthetic packets and seeded randomness for the link tests."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Callable, Iterable

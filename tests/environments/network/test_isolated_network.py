@@ -1,7 +1,5 @@
 """Tests for a real isolated network: namespaces, devices, kernel packets and the switch between members."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

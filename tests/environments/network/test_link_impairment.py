@@ -1,7 +1,5 @@
 """Virtual-time tests that one layer impairs packets by the configured amount, reproducibly for a given seed."""
 
-from __future__ import annotations
-
 import math
 import statistics
 

@@ -1,7 +1,5 @@
 """Tests for process members in an isolated network: shaping, observation, and removal on teardown."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -10,7 +8,7 @@ import subprocess
 import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from network_traces import NetworkTraces
@@ -26,7 +24,6 @@ from meshkit_chaos.plan import capabilities_of
 from meshkit_chaos.slo import CommandCheck, Duration, HttpCheck, TcpCheck
 
 pytestmark = pytest.mark.lab
-T = TypeVar("T")
 WITHIN = Duration.parse("5s")
 SERVERS = f"""
 version: 1
@@ -60,7 +57,7 @@ def in_network(folder: Path) -> InNetwork:
     return lambda work: run_deployed(folder, work)
 
 
-def run_deployed(folder: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
+def run_deployed[T](folder: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
     """Deploy the environment file ``text``, run ``work``, always tear down, and check that nothing is left."""
     environment = ProcessEnvironment.prepare(
         folder, parse_test_environment(text), environment_id="servers", marker=ulid(SystemClock()), overrides={}

@@ -1,7 +1,5 @@
 """Tests for translating link policies into netem settings."""
 
-from __future__ import annotations
-
 import pytest
 
 from meshkit_chaos.environments.network.isolated.netem import queue_limit

@@ -1,7 +1,5 @@
 """Virtual-time tests for all links together: layers add up, expire and are removed, and no packet leaks through."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests that an unprivileged user can create a network in a user namespace, and that a missing TUN device is reported."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

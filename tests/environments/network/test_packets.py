@@ -1,7 +1,5 @@
 """Tests for parsing packets and assigning addresses."""
 
-from __future__ import annotations
-
 import ipaddress
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for reachability under partitions, checked by connecting from inside the members' and clients' networks."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Tests for the HTTP response parser, however the bytes are split on arrival."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

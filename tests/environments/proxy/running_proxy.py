@@ -1,7 +1,5 @@
 """A real proxy in a thread of the test, in front of a port on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

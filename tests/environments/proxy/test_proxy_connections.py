@@ -1,7 +1,5 @@
 """Tests of the faults that a proxy injects into any TCP protocol, on real sockets."""
 
-from __future__ import annotations
-
 import random
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Tests of a proxy between HTTP/1.1 callers and a server. Both ends use h11, which shares no code with the proxy."""
 
-from __future__ import annotations
-
 import http.client
 import random
 import socket

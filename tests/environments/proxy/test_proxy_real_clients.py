@@ -1,7 +1,5 @@
 """Tests that curl, grpcio and the clients of PostgreSQL and Redis report the right error for each fault of a proxy."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests of lint, plans and simulated runs with proxies."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -5,8 +5,6 @@ product's metric source in virtual time, and shows it only the samples that exis
 one-minute scrape intervals therefore take very little real time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from bisect import bisect_right

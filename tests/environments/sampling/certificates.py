@@ -1,7 +1,5 @@
 """A private certificate authority for tests, with certificates for a loopback server and a client."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 from pathlib import Path

@@ -7,8 +7,6 @@ response and is listed in ``invalid_requests``. The fake can align samples to st
 Grafana.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

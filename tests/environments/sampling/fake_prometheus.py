@@ -5,8 +5,6 @@ Tests can configure misbehaviour: warnings, partial results, truncation, rate li
 against the documented API, and violations are remembered. It is not a PromQL engine, and evaluates only selectors.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

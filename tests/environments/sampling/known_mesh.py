@@ -4,8 +4,6 @@ The kill and start actions touch files. A member's responses are computed from t
 state needs synchronising and an outage lasts exactly as long as the test specifies.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Real metric servers (Debian packages) on loopback, and fake members for them to scrape."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Shared by the metric server tests: a system scraped in virtual time, and helpers that connect a source to a fake."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field

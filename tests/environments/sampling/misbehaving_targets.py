@@ -1,7 +1,5 @@
 """Well-behaved and misbehaving scrape targets on loopback, which write their responses as raw bytes."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct
@@ -90,7 +88,7 @@ async def serve_target(behave: Behaviour) -> AsyncIterator[str]:
         tasks.add(task)
         try:
             await behave(reader, writer)
-        except (asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
+        except asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError:
             pass
         finally:
             tasks.discard(task)

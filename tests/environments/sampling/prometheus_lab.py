@@ -1,7 +1,5 @@
 """A lab of real etcd members scraped by a real Prometheus, and a helper that runs scenarios in it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from importlib.resources import files

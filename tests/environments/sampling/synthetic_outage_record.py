@@ -1,7 +1,5 @@
 """Builds the record of a run that killed the leader from the samples of a synthetic outage."""
 
-from __future__ import annotations
-
 from metric_source_harness import SECOND, SourceOutput
 from synthetic_outages import MEMBERS, QUERIES, SyntheticOutage
 

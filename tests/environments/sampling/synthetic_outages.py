@@ -6,8 +6,6 @@ from the configured one, one target per member or one for all, another exporter 
 that appear with their first event, slow scrapes, and outages of any length.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Tests that assembling rounds in batches gives the same result as assembling them all at once."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 

@@ -1,7 +1,5 @@
 """Tests that the parser for the Prometheus text format accepts valid pages and rejects malformed ones."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

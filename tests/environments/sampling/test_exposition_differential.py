@@ -1,7 +1,5 @@
 """Differential test of the page parser against Debian's Prometheus: both accept the same pages, with the same values."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

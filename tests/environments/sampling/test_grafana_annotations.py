@@ -1,7 +1,5 @@
 """Tests Grafana annotations of fault windows: opened at injection, closed at revert, and left open after a crash."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

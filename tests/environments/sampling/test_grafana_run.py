@@ -1,7 +1,5 @@
 """Tests a full run that reads metrics from, and writes annotations to, a fake Grafana in front of a real Prometheus."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path

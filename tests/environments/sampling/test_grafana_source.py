@@ -1,7 +1,5 @@
 """Tests reading metrics through Grafana's proxy and query API, and detecting samples that Grafana altered."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Tests how a guard rail tracks the time for which an indicator has been continuously bad."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests reading the machine's load from ``/proc``, and reporting the metrics that are unavailable."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

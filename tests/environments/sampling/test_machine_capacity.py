@@ -1,7 +1,5 @@
 """Tests how many members a machine can host, based on its CPUs, container quota and memory."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that the fast decoder for raw samples either matches the slow decoder bit for bit or declines the input."""
 
-from __future__ import annotations
-
 import json
 import struct
 from array import array

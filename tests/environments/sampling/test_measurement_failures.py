@@ -1,7 +1,5 @@
 """Tests in virtual time that failures of the measuring tool give unknown samples, and never count for or against a member."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Tests HTTP clients for members: private certificate authorities, and keep-alive connections that a member closes."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Tests that the page parser's cache of earlier scrapes affects only its speed, never its result."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests the prober in virtual time, where every duration is exact."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -1,13 +1,10 @@
 """Tests access to metric servers: credentials, certificates, server flavours and error messages."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ssl
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 import pytest
@@ -31,13 +28,12 @@ from meshkit_chaos.slo import Band, Check, CheckResult, Duration, Indicator
 from meshkit_chaos.slo.promql import make_labels
 from meshkit_chaos.verdict.journal import events as ev
 
-T = TypeVar("T")
 SECOND = 10**9
 CLOCK = ManualClock()
 WINDOW = SourceWindow(start=CLOCK.wall_ns() - 10 * SECOND, end=CLOCK.wall_ns())
 
 
-def call_api(handler: Handler, ask: Callable[[PrometheusApi], Awaitable[T]], flavour: Flavour = "prometheus") -> T:
+def call_api[T](handler: Handler, ask: Callable[[PrometheusApi], Awaitable[T]], flavour: Flavour = "prometheus") -> T:
     """Call ``ask`` with a Prometheus API that is served by ``handler``, and return the result."""
 
     async def main() -> T:

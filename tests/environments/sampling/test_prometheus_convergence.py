@@ -1,7 +1,5 @@
 """Tests that Prometheus at 1 s, direct scrapes at 200 ms and a probe at 50 ms measure the same convergence."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Tests 300 synthetic outages on a real Prometheus: every reported interval must contain the true value."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path

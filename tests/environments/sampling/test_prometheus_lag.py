@@ -1,7 +1,5 @@
 """Tests how a metric server's lag affects a run: it waits for samples before deciding, and records what it needs."""
 
-from __future__ import annotations
-
 from importlib.resources import files
 from typing import Literal
 

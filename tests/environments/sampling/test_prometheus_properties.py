@@ -1,7 +1,5 @@
 """Property tests for samples from another server: clock offsets, scrapes as rounds, window splitting and selectors."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """Tests the metric source against Debian's Prometheus and VictoriaMetrics, directly and through the fake Grafana."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from contextlib import AsyncExitStack

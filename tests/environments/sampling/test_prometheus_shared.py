@@ -3,8 +3,6 @@
 All systems run at once and export the same metric names, as the systems of several teams would.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests in virtual time that the external metric source builds rounds from a server that scrapes the members."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 

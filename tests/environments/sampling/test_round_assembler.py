@@ -1,7 +1,5 @@
 """Tests that rounds built from another server's scrapes lose, duplicate and move no samples, and take linear work."""
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Callable

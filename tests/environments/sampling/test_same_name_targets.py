@@ -1,7 +1,5 @@
 """Tests Prometheus targets that share a member's name, either in sequence or at the same time."""
 
-from __future__ import annotations
-
 from meshkit_chaos.environments.sampling.servers.interface import RawSeries
 from meshkit_chaos.environments.sampling.servers.rounds import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.slo.promql import evaluate, make_labels, parse, to_single_number

@@ -1,10 +1,8 @@
 """Tests the sampler as the engine uses it, with real targets, probes and indicator trackers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx2
 import pytest
@@ -21,12 +19,11 @@ from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.sample_codec import decode_block, encode_block, join_blocks
 from meshkit_chaos.verdict.journal.samples import Round
 
-T = TypeVar("T")
 SECOND = Duration.parse("1s")
 LEADERS = "sum(leader)"
 
 
-def run(work: Coroutine[Any, Any, T]) -> T:
+def run[T](work: Coroutine[Any, Any, T]) -> T:
     return asyncio.run(asyncio.wait_for(work, 30))
 
 

@@ -1,7 +1,5 @@
 """Tests scraping real loopback sockets: a misbehaving target gives a failure cause, never an exception."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc
@@ -9,7 +7,7 @@ import gzip
 from collections.abc import Coroutine
 from contextlib import AsyncExitStack
 from itertools import pairwise
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from misbehaving_targets import (
@@ -34,13 +32,12 @@ from meshkit_chaos.slo.promql.storage import make_labels
 from meshkit_chaos.verdict.journal.sample_store import MemberSamples
 from meshkit_chaos.verdict.journal.samples import Round
 
-T = TypeVar("T")
 SHORT = Duration.parse("40ms")
 GENEROUS = Duration.parse("20s")
 Rounds = list[tuple[Round, MemberSamples]]
 
 
-def run(work: Coroutine[Any, Any, T]) -> T:
+def run[T](work: Coroutine[Any, Any, T]) -> T:
     return asyncio.run(asyncio.wait_for(work, 30))
 
 

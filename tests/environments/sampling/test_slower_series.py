@@ -1,7 +1,5 @@
 """Tests series that Prometheus writes less often than it scrapes the members: alerts, rules and a second job."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

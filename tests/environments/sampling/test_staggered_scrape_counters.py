@@ -1,7 +1,5 @@
 """Tests counters with staggered scrapes, where a round without a new sample of a member does not mean zero errors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from types import SimpleNamespace

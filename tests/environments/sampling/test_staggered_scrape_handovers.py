@@ -1,7 +1,5 @@
 """Tests leader handovers with staggered scrapes, where a clean handover can look like no leader or two."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Tests that ticks stay on their grid, and are never repeated or bunched up."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,13 +1,9 @@
 """An event loop with virtual time, in which waiting is free and all times are exact."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class _JumpingSelector(selectors.SelectSelector):
@@ -44,7 +40,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self.jumping.now_ns += ns
 
 
-def run_virtually(loop: VirtualLoop, work: Coroutine[Any, Any, T], *, longest: float = 3600) -> T:
+def run_virtually[T](loop: VirtualLoop, work: Coroutine[Any, Any, T], *, longest: float = 3600) -> T:
     """Run ``work`` and then cancel the remaining tasks, as ``asyncio.run`` does.
 
     ``longest`` is the timeout in virtual seconds.

@@ -1,7 +1,5 @@
 """Tests for change point detection: properties, comparison with exact results, and error rates by seeded simulation."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from itertools import combinations

@@ -1,7 +1,5 @@
 """`calibrate` on the simulated mesh, in virtual time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`calibrate` on real processes that it did not deploy."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterator

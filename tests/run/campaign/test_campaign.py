@@ -1,7 +1,5 @@
 """Tests one invocation: scenario selection, repeats, and the results of announced runs."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that a scenario test refers to a probe by name, even if another probe has the same check."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

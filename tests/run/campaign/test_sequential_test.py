@@ -1,7 +1,5 @@
 """Tests that the sequential test keeps its stated error rates, and the confidence interval its stated coverage."""
 
-from __future__ import annotations
-
 import random
 from math import comb
 

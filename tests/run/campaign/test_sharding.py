@@ -1,7 +1,5 @@
 """Tests sharding: every scenario is in exactly one shard, no shard is empty, and a shard is never taken for the whole."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

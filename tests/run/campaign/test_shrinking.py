@@ -1,7 +1,5 @@
 """Tests shrinking with planted weaknesses: needed steps are kept, others are removed, and chance does not decide."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 

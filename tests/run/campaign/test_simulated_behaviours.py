@@ -1,7 +1,5 @@
 """Tests the verdict that each simulated behaviour gives, for the demo's scenarios and for systems with other metrics."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests simulated behaviours for systems in which each shard has its own leader."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests proposed scenario tests: each one passes, and none is proposed if no simulated behaviour fits."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the search for the worst injection offset: which offset it tries next, and its overall result."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

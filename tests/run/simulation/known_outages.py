@@ -6,8 +6,6 @@ round, late onsets, several outages, targeted and untargeted members that die, c
 rounds.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A ``World`` holds the scenario and environment files as text, so that a failing 
 failures as values. The same seed gives the same ``World`` on every machine.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from random import Random

@@ -1,7 +1,5 @@
 """Replays simulated runs. ``python tests/run/simulation/replay.py SEED`` prints one run, and ``FIRST-LAST`` summarises many."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import sys

@@ -4,8 +4,6 @@
 not depend on how the evaluator or the engine work.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from itertools import pairwise

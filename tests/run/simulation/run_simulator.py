@@ -4,8 +4,6 @@ It also simulates what surrounds the engine in a real run: signals, the watchdog
 runner that misses a deadline.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import dataclass, field

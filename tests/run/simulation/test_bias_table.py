@@ -1,7 +1,5 @@
 """Tests that the evaluator reproduces the bias of range windows, and that the docs page shows it."""
 
-from __future__ import annotations
-
 import importlib.util
 import sys
 from pathlib import Path

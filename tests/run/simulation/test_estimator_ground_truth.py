@@ -1,7 +1,5 @@
 """Tests the estimator against outages with known true times, from samples and journal through to the finding."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

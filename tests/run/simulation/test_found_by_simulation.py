@@ -1,7 +1,5 @@
 """Regression tests for bugs that simulated runs found, each reduced to the smallest setup that shows it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that the design's invariants hold in many seeded runs in virtual time, whatever goes wrong in them."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -4,8 +4,6 @@ Both also keep the ground truth for comparison with the record. On every action,
 disk, and not merely written.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

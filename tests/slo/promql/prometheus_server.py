@@ -3,8 +3,6 @@
 Samples are sent by remote write, which preserves staleness markers. No text format can carry those.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import struct

@@ -1,7 +1,5 @@
 """A PromQL storage built from literal series, such as ``{'x{a="1"}': [(0, 1.0), (15, 2.0)]}``, with times in seconds."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

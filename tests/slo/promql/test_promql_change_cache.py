@@ -1,7 +1,5 @@
 """Tests that cached results for recorded series equal the results of reading them again."""
 
-from __future__ import annotations
-
 import math
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Tests the static analysis of queries, and the conversion of results to a single number."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """Differential test of the evaluator against a real Prometheus 2 (closed ranges), with generated data and queries."""
 
-from __future__ import annotations
-
 import math
 import random
 import shutil

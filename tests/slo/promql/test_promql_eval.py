@@ -1,7 +1,5 @@
 """Tests PromQL evaluation against values worked out from the documented semantics of Prometheus."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

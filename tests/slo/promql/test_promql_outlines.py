@@ -1,7 +1,5 @@
 """Tests that the shortcuts for counters give the results of a calculation over all samples."""
 
-from __future__ import annotations
-
 import math
 
 from hypothesis import given, settings

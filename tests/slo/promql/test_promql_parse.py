@@ -1,7 +1,5 @@
 """Tests parsing queries: their structure, and the errors for invalid or unsupported syntax."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

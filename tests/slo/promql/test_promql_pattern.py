@@ -1,7 +1,5 @@
 """Tests regular expressions in matchers: RE2 syntax, whole-value matching and linear time."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Property tests of PromQL evaluation that hold for any data."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Tests rate functions and their extrapolation against worked examples."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

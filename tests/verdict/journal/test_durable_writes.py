@@ -1,7 +1,5 @@
 """Tests durability against power failure: every new directory is synced in its parent."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests the journal store with torn, damaged and foreign data, full disks, concurrent writers and every prefix."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """Tests how the recorder turns rounds into live series, staleness markers and blocks."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

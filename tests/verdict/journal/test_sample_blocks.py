@@ -1,7 +1,5 @@
 """Tests that sample blocks round-trip bit for bit, are bounded in size, and are rejected if damaged."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

@@ -1,7 +1,5 @@
 """Lists and evaluates the archived run records, one per directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshkit_chaos.slo.json_codec import encode_pretty

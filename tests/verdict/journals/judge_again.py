@@ -1,7 +1,5 @@
 """Rewrites every ``expected-verdict.json``. Review the resulting diff line by line."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -5,8 +5,6 @@ verdict that every later version must reproduce byte for byte. Review that verdi
 reference.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that archived records keep their verdicts, and that every prefix of one is readable and does not pass."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

@@ -135,7 +135,7 @@ class WebServers:
         try:
             port = (self._folder / f"{member}.port").read_text()
             response = await self._client.get(f"http://127.0.0.1:{port}", timeout=within.seconds)
-        except (OSError, httpx2.HTTPError):
+        except OSError, httpx2.HTTPError:
             return CheckResult(ok=False, detail="no response")
         return CheckResult(ok=response.text == self._greeting, detail=response.text)
 

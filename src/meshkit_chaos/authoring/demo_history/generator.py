@@ -4,8 +4,6 @@ The output directory receives the history, a small git repository of the files u
 most recent nights. The newest night is the last one before now, or the night of a given day.
 """
 
-from __future__ import annotations
-
 import importlib.resources
 import os
 import shutil

@@ -4,8 +4,6 @@ The gate only applies overrides that it reads from a branch, and the demo is no 
 simulated nights. UsageError is raised if git is unavailable or fails.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """The simulated mesh of ``demo --history``, whose members also report a binary and write logs."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ signature. To make the demo interesting, they are unavailable for some minutes o
 another night. The senders learn of this only from the HTTP responses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator

@@ -9,8 +9,6 @@ ids.
 ``meshkit-chaos run`` knows nothing of this script. It reproduces a run's verdict from the seed: see ``choose_run_seed``.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 from typing import Final

@@ -1,7 +1,5 @@
 """The files that ``init --from`` is preparing, and the text of the environment file."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

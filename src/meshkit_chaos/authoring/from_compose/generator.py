@@ -1,7 +1,5 @@
 """Generate the files of ``init --from``, and summarise the guesses behind them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 

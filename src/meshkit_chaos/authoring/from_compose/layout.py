@@ -1,7 +1,5 @@
 """Recognise well-known servers, and guess which Compose services are members, dependencies and one-off jobs."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """Adaptation of a pack's files to the size, credentials and timeouts of the user's system."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

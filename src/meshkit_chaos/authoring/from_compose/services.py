@@ -1,7 +1,5 @@
 """Read the user's Compose files with Compose itself, and describe each service's program, settings and ports."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Ports, a readiness check and the first scenario file for a system that has no pack."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

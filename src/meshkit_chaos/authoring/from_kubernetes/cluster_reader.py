@@ -1,7 +1,5 @@
 """Read the workloads of a namespace, and describe their containers as Compose services are described."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

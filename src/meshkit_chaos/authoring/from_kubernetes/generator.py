@@ -1,7 +1,5 @@
 """Generates the files of ``init --from KIND/NAME`` from the objects that were read from a cluster."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Adaptation of a pack's files to a system that is already running in Kubernetes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Ports, checks, metrics and first scenarios for workloads that have no pack."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """The names and positions that mark a value as a credential, and the masks that replace such values."""
 
-from __future__ import annotations
-
 import fnmatch
 import re
 import shlex

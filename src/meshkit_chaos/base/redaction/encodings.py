@@ -1,7 +1,5 @@
 """The escaped and encoded forms of a secret, all of which must be redacted."""
 
-from __future__ import annotations
-
 import base64
 import html
 import json

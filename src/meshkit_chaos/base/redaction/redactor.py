@@ -1,16 +1,12 @@
 """The filter that removes declared secrets and credentials from text and from settings. No ``repr`` contains a value."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from meshkit_chaos.base.redaction.credentials import MASK, REFERENCE, is_literal, mask, mask_positions
 from meshkit_chaos.base.redaction.encodings import MIN_SECRET_LENGTH, secret_forms
 from meshkit_chaos.base.redaction.settings import CredentialFinder
-
-T = TypeVar("T")
 
 _NUMBER_START: Final = re.compile(rb'(?:":|[\[,])\s*[-0-9.]{0,40}\Z')
 _NUMBER_END: Final = re.compile(rb"[-+0-9.e]{1,40}(?=\s*[,}\]])")
@@ -129,7 +125,7 @@ class Redactor:
             self._finder.settings(settings)
         self._forms = None
 
-    def settings(self, settings: T) -> T:
+    def settings[T](self, settings: T) -> T:
         """Learn the credentials in settings, and return the settings with those masked."""
         self.learn(settings)
         finder = CredentialFinder(self._names, self._replace_credentials)

@@ -3,15 +3,13 @@
 Only the fields that are passed to other programs are searched. Names, queries and limits decide verdicts, and never change.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import pairwise
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 from urllib.parse import unquote
 
 from msgspec import Struct, structs
@@ -25,8 +23,6 @@ from meshkit_chaos.base.redaction.credentials import (
     mask_positions,
     replace_group,
 )
-
-T = TypeVar("T")
 
 _VARIABLE_FIELDS: Final = frozenset({"env", "vars", "variables", "headers"})
 _COMMAND_FIELDS: Final = frozenset({"command", "argv", "build", "do", "undo", "identity", "binary", "configuration"})
@@ -51,7 +47,7 @@ class CredentialFinder:
     def is_credential(self, name: str) -> bool:
         return self._names.get(name, self._names.get(name.lstrip("-"), is_credential_name(name)))
 
-    def settings(self, value: T, field: str = "") -> T:
+    def settings[T](self, value: T, field: str = "") -> T:
         """Return nested structs or plain data with their credentials masked."""
         result: Any = value
         match value:
@@ -149,7 +145,7 @@ def has_masks(value: object) -> bool:
             return isinstance(value, tuple | list) and any(map(has_masks, value))
 
 
-def unmask(recorded: T, original: object) -> T:
+def unmask[T](recorded: T, original: object) -> T:
     """Return recorded settings with each masked text replaced by the text of ``original``, if the rest of that text is equal.
 
     Recorded settings then compare equal to the file that they came from. Any other difference remains.
@@ -174,7 +170,7 @@ def unmask(recorded: T, original: object) -> T:
     return cast(T, result)
 
 
-def comparable(first: T, second: T) -> tuple[T, T]:
+def comparable[T](first: T, second: T) -> tuple[T, T]:
     """Return two versions of some settings so that they do not differ where either has a masked credential."""
     if not has_masks((first, second)):
         return first, second

@@ -1,7 +1,5 @@
 """Announce what ``ci run`` is about to run, so that the gate notices if its results never reach the history."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Sequence

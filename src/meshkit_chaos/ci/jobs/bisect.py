@@ -3,8 +3,6 @@
 Bisecting runs build commands, so that job gets recent results as an artifact instead of credentials for the history.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Detect the commit, branch and trigger of the current job from the variables that CI systems set."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path
@@ -96,7 +94,7 @@ def _github(variables: Mapping[str, str]) -> JobContext:
     ref, event, repository = (variables.get(f"GITHUB_{name}", "") for name in ("REF", "EVENT_NAME", "REPOSITORY"))
     try:
         default = str(json.loads(Path(variables["GITHUB_EVENT_PATH"]).read_bytes())["repository"]["default_branch"])
-    except (KeyError, TypeError, OSError, ValueError):
+    except KeyError, TypeError, OSError, ValueError:
         default = ref.removeprefix("refs/heads/") if event == "schedule" else ""  # schedules run on the default branch
     server = variables.get("GITHUB_SERVER_URL")
     return JobContext(

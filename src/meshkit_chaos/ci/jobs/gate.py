@@ -1,7 +1,5 @@
 """The job that decides on a release, with an approved override if one is requested, and reports which build it opened for."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """``ci run --build``: runs what the gate requires of a commit, whichever commit the pipeline has checked out."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

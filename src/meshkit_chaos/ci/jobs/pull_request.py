@@ -1,7 +1,5 @@
 """The jobs that check a pull request. They run its code, so they need no secret."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import product
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The jobs that store results, send notifications and export the dashboard."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The job that builds the system, runs the scenarios, rolls back and publishes, and the recovery that follows it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 ``ci start`` reads them from the history into a file, so that ``ci run`` needs no credentials for the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final

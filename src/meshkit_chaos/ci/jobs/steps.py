@@ -1,7 +1,5 @@
 """Runs the steps of a CI job, combines their exit codes, and passes summaries and outputs to the CI platform."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Start a job's command again with the privileges that its scenarios need, which ``--sudo`` permits."""
 
-from __future__ import annotations
-
 import json
 import os
 import pwd

@@ -1,7 +1,5 @@
 """The surroundings of a job that holds a token or a secret: a checkout of the trusted branch, and the shared history."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator, Sequence

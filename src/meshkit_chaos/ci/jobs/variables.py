@@ -1,7 +1,5 @@
 """The environment variables of a CI job: unset inputs, the git token, and the secret files of a cluster."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """The directories that a job uploads: its results, and the binaries that it tested."""
 
-from __future__ import annotations
-
 import os
 import re
 import secrets

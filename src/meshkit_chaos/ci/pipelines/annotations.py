@@ -4,8 +4,6 @@ Text from YAML files and from the system under test is escaped, so that it canno
 10 warnings per step and silently drops the rest, so the most urgent come first and the last one counts those that are omitted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

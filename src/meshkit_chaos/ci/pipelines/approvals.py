@@ -6,8 +6,6 @@ if the request was rejected, was approved only by its author, or has no approval
 anyone through and records no approval.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 from uuid import UUID

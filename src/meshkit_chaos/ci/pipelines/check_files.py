@@ -1,7 +1,5 @@
 """Find and check a repository's pipeline files, for ``pipelines check`` and ``ci check``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The templates use delimiters that do not conflict with GitHub (``${{ }}``), Azur
 settings must already be validated.
 """
 
-from __future__ import annotations
-
 import importlib.resources
 import json
 import re

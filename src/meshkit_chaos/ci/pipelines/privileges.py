@@ -3,8 +3,6 @@
 The jobs alone do not show that: on GitLab, most privileges are a setting of the runner.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from typing import Final

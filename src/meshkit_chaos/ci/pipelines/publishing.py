@@ -5,8 +5,6 @@ file cannot be replaced, the whole directory is renamed, so that the upload find
 change: the run stays invalid.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -4,8 +4,6 @@ Values that would change the meaning of a pipeline file are rejected: CI express
 repository.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import product
 from math import ceil
@@ -48,7 +46,7 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     install_secrets: tuple[str, ...] = ()
     login_secrets: tuple[str, ...] = ()
     oidc: bool = False
-    python: str = "3.13"
+    python: str = "3.15"
     branch: str = "main"
     runs_on: tuple[str, ...] = ()
     history_runs_on: tuple[str, ...] = ()
@@ -174,7 +172,7 @@ def validate_settings(settings: PipelineSettings) -> PipelineSettings:
             hint="use plain shell, with one line per --install option; for a secret, write $NAME and add --install-secret NAME",
         )
     if not _PYTHON_VERSION.fullmatch(settings.python):
-        raise UsageError(f"--python {settings.python!r} is not a Python version", hint="for example, 3.13")
+        raise UsageError(f"--python {settings.python!r} is not a Python version", hint="for example, 3.15")
     for option, cron in (("--recover-cron", settings.recover_cron), ("--watch-cron", settings.watch_cron)):
         if not is_cron(cron) or not cron.isprintable():
             raise UsageError(f"{option} {cron!r} is not a cron expression with five fields", hint='for example, "47 5 * * *"')

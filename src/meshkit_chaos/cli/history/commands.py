@@ -1,7 +1,5 @@
 """The ``history`` command group, and its commands that import and display past results."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

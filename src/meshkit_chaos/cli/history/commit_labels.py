@@ -1,7 +1,5 @@
 """The choice of a commit in the history by any of its names: a full or abbreviated hash, a tag or a branch."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshkit_chaos.gate.evidence.commits import full_hash

@@ -1,7 +1,5 @@
 """The ``history prune``, ``rebuild``, ``repair``, ``verify`` and ``invalidate`` commands, which maintain a history."""
 
-from __future__ import annotations
-
 import getpass
 
 import click
@@ -207,6 +205,6 @@ def _get_user_name() -> str:
     """Return the current user's login name. If it cannot be determined, log a warning and return "unknown"."""
     try:
         return getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         logger.warning("the current user's name is unknown; pass a name with --by")
         return "unknown"

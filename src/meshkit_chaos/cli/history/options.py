@@ -1,9 +1,6 @@
 """The ``--history`` and ``--artifacts`` options, for every command that reads or writes a history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TypeVar
 
 import click
 
@@ -29,8 +26,7 @@ ARTIFACTS = click.option(
     help="Where the history stores reports and the raw data of runs: a directory or s3://bucket/prefix.  [default: next to "
     "the history's database]",
 )
-_Command = TypeVar("_Command", bound=Callable[..., object])
 
 
-def add_history_options(command: _Command) -> _Command:
+def add_history_options[Command: Callable[..., object]](command: Command) -> Command:
     return HISTORY(ARTIFACTS(command))

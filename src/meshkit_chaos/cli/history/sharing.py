@@ -1,7 +1,5 @@
 """The ``history project`` and ``history lease`` commands, for a history that several projects or machines share."""
 
-from __future__ import annotations
-
 import click
 
 from meshkit_chaos.base.errors import EnvironmentBusy, UsageError

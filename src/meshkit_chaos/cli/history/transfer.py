@@ -1,7 +1,5 @@
 """The ``history push``, ``pull`` and ``export`` commands, which copy results to and from other locations."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

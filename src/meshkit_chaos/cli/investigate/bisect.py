@@ -1,7 +1,5 @@
 """The ``bisect`` and ``compare`` commands, and ``comment``, which posts their results from a job that builds nothing."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

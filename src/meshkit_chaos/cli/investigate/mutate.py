@@ -1,7 +1,5 @@
 """The ``mutate`` command, which distorts the samples of a stored run to find objectives that still pass."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The ``shrink`` command, which reduces a failed run to the smallest scenario that still fails."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

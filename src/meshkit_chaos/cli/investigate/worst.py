@@ -1,7 +1,5 @@
 """The ``worst`` command, which searches for the injection offset that causes the longest recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final

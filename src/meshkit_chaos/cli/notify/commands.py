@@ -1,7 +1,5 @@
 """The ``notify`` command group, and its commands for setting up routes and inspecting the outbox."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import getpass
@@ -253,7 +251,7 @@ def _get_user_name() -> str:
     """Return the current user's login name, or a placeholder if it cannot be determined."""
     try:
         return getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return "somebody"
 
 

@@ -1,7 +1,5 @@
 """The options and the delivery status output that the ``notify`` commands share."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -3,8 +3,6 @@
 It sends nothing, stores nothing and reads no secrets.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Iterator, Sequence

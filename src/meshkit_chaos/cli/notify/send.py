@@ -1,7 +1,5 @@
 """The ``notify send``, ``flush``, ``watch`` and ``test`` commands, which deliver messages to channels."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

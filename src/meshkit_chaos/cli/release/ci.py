@@ -1,7 +1,5 @@
 """The ``ci`` command group, and its commands for the jobs that run the code under test."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection
 from itertools import product

@@ -1,7 +1,5 @@
 """The options and the exit code handling that the ``ci`` commands share."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import sys

@@ -1,7 +1,5 @@
 """The ``ci`` commands for the jobs that use the shared history. They never run the code under test."""
 
-from __future__ import annotations
-
 import os
 from contextlib import AbstractContextManager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The ``gate`` command group, with ``check``, ``backtest``, ``self-test`` and ``log``, which decides on releases."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """The release gate options that the ``gate`` and ``dashboard`` commands share."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The ``native verify``, ``build`` and ``compare`` commands, for binaries that are compiled ahead of time."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The ``gate override`` and ``gate revoke`` commands, which append entries to the overrides file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

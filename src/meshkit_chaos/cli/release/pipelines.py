@@ -1,7 +1,5 @@
 """The ``pipelines`` commands, which generate and check CI pipelines, and publish verdicts."""
 
-from __future__ import annotations
-
 import shlex
 from functools import partial
 from pathlib import Path
@@ -165,7 +163,7 @@ from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, PROJECT_FILE
     help="Like --runs-on, for the jobs that use the history, if hosted runners cannot reach it. Use other machines than for "
     "the scenarios.",
 )
-@click.option("--python", default="3.13", show_default=True, help="The Python version that the jobs use.")
+@click.option("--python", default="3.15", show_default=True, help="The Python version that the jobs use.")
 @click.option(
     "--spread",
     metavar="DURATION",

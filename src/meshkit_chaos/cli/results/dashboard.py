@@ -1,7 +1,5 @@
 """The ``dashboard`` commands, which serve or export the dashboard and write files for Prometheus and Grafana."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The ``judge`` and ``report`` commands, which evaluate stored runs again and regenerate their reports."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

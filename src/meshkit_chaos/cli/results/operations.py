@@ -1,7 +1,5 @@
 """The ``check-history`` and ``export-history`` commands, for the operations that a workload's clients recorded."""
 
-from __future__ import annotations
-
 import heapq
 import io
 import json

@@ -1,7 +1,5 @@
 """The ``env`` commands, which manage persistent environments and print the roles for a cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """The ``recover`` command, which rolls back the faults that crashed runs left behind."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The ``run`` command, and the output of verdicts that other commands share."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """The ``demo`` command, which runs the bundled scenarios on an etcd cluster and checks for the expected verdicts."""
 
-from __future__ import annotations
-
 import importlib.resources
 import os
 import shlex

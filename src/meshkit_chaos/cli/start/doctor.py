@@ -1,7 +1,5 @@
 """The ``doctor`` command, which reports what this machine supports and how to fix what is missing."""
 
-from __future__ import annotations
-
 import click
 
 from meshkit_chaos.cli.options import FORMAT, format_json

@@ -1,7 +1,5 @@
 """The ``init`` command, which creates example scenario, test and environment files, or the files of a pack."""
 
-from __future__ import annotations
-
 import importlib.resources
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The ``calibrate`` command, which freezes and kills all members and reports which indicators detect the outage."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """The ``lint`` command, which checks files without running anything."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

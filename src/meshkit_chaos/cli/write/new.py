@@ -1,10 +1,8 @@
 """The ``new`` command, which appends a scenario and its tests to existing files and leaves the rest unchanged."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import click
 
@@ -20,7 +18,6 @@ from meshkit_chaos.scenario.yaml.insertion import keys_at
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.objective import OBJECTIVE_TYPES
 
-T = TypeVar("T")
 _MIN_DEFAULT_HOLD: Final = "4s"
 
 
@@ -121,7 +118,7 @@ def new_command(
     return 0
 
 
-def _parse_option(option: str, parse: Callable[[], T]) -> T:
+def _parse_option[T](option: str, parse: Callable[[], T]) -> T:
     """Return the result of ``parse``, converting a ValueError into a UsageError that names the option."""
     try:
         return parse()

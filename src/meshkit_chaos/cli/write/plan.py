@@ -1,7 +1,5 @@
 """The ``plan`` command, which shows what a run would do without doing it."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path

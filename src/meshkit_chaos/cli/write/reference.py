@@ -1,7 +1,5 @@
 """The ``list``, ``rule`` and ``schema`` commands, which describe the faults, the lint rules and the file types."""
 
-from __future__ import annotations
-
 import textwrap
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The ``test`` command, which checks the verdicts of scenarios against simulated systems and recorded runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -4,8 +4,6 @@ The symbol, the text and the colour each convey the status on their own. Charact
 in any font.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from markupsafe import Markup, escape

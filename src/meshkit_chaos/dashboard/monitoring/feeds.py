@@ -1,7 +1,5 @@
 """Produces metrics and badges from the same answers as the pages."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ Grafana prompts for the two data sources on import. The upper half of the dashbo
 query against a real Prometheus and a real PostgreSQL.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any, Final

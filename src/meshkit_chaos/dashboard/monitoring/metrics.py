@@ -4,8 +4,6 @@ Unknown values are omitted. For example, a scenario that never passed has no ``l
 therefore also fire when there is no evidence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final, get_args
 

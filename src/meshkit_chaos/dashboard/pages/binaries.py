@@ -4,8 +4,6 @@ Builds are evenly spaced, with the newest on the right. The axis does not start 
 visible.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

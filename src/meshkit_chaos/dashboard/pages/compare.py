@@ -3,8 +3,6 @@
 Without them, the page compares the default branch's newest build with earlier ones, and its release with the previous one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate, islice
 from typing import Final

@@ -5,8 +5,6 @@ such a run is explicitly shown as never exercised, because omissions are easy to
 shown as old, whatever its verdict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Literal
 

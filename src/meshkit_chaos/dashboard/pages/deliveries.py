@@ -3,8 +3,6 @@
 Deliveries that need attention come first, followed by failed deliveries that will be retried. Long lists are paginated.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The Gate page: the gate's decision on the newest build, the overrides and the gate log."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from itertools import accumulate

@@ -3,8 +3,6 @@
 A log that was tampered with is also shown, so no value in it is trusted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Failing scenarios come first. Each cell has the verdict and the convergence time
 shown, as are nightly runs that did not take place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """The page of one invocation, which shows the result and the runs of every scenario that it scheduled."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import accumulate
 from typing import Final

@@ -1,7 +1,5 @@
 """The Readiness page: whether the newest build of each protected branch, or of each version, may be released."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Final

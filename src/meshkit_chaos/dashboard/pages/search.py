@@ -4,8 +4,6 @@ The server returns everything that contains all words of the query. Without a qu
 index that is searched in the browser. Entries that do not fit are counted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Final

@@ -5,8 +5,6 @@ bounded: lists have a limit, and runs are re-evaluated one at a time. The names 
 the OpenAPI document.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, get_args
 
@@ -272,7 +270,7 @@ def _parse_within(params: RequestParams) -> Duration:
     text = params.get("within", "")
     try:
         ns = round(float(text) * 10**9)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         ns = 0
     if not 0 < ns <= MAX_LIMIT:
         raise UsageError("within must be a number of seconds, more than 0 and at most a year")

@@ -7,8 +7,6 @@ DNS rebinding. The headers of every response forbid framing, content sniffing an
 Pages are rendered for each request, and an ETag avoids resending an unchanged page.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 from collections.abc import AsyncIterator, Callable, Collection, Mapping

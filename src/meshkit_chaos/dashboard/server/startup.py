@@ -1,7 +1,5 @@
 """Configure and start the dashboard's web server. It does not start if a package or the port is unavailable."""
 
-from __future__ import annotations
-
 import gc
 import signal
 import socket

@@ -4,8 +4,6 @@ Raises UsageError if the run does not have the objective, or if the objective ha
 so neither a history nor the gate accepts it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct, structs

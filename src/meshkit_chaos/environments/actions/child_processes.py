@@ -4,8 +4,6 @@ The targeted processes are recorded first, by pid and start time, so that any pr
 supervisor is expected to restart what died. If it does not, the whole member is ended so that it can be started afresh.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import signal

@@ -5,8 +5,6 @@ layer is undone, its record is renamed, which needs no disk space. An effect tha
 undone again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
@@ -269,7 +267,7 @@ def _load_layer(context: ActionContext) -> _Layer | None:
     for name in (_DONE, _UNDONE):
         try:
             call = decode((context.notes / name).read_bytes(), Impose)
-        except (OSError, msgspec.MsgspecError, ValueError):
+        except OSError, msgspec.MsgspecError, ValueError:
             continue
         return _Layer(call=call, context=context, undone=name == _UNDONE)
     return None

@@ -4,12 +4,10 @@ By contrast, a condition handler keeps a state, such as a resource limit, in for
 from the files in its state directory, so another process can undo it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from meshkit_chaos.environments.actions.process_table import ProcessTable
 from meshkit_chaos.environments.commands.subprocess import CommandResult
@@ -18,8 +16,6 @@ from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.faults.conditions import Figure
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.slo import Check, CheckResult, Duration
-
-C_contra = TypeVar("C_contra", contravariant=True)
 
 
 class MemberAccess(Protocol):
@@ -66,29 +62,29 @@ class ActionContext:
     frozen: bool = False
 
 
-class ActionHandler(Protocol[C_contra]):
+class ActionHandler[Context](Protocol):
     """The interface for applying, undoing and measuring one kind of one-off fault action on a member.
 
     ``condition`` holds the action's parameters. Every method may be called twice, or after a call that was interrupted by a
     kill. Methods raise EnvironmentProblem.
     """
 
-    async def validate(self, context: ActionContext, condition: C_contra) -> None:
+    async def validate(self, context: ActionContext, condition: Context) -> None:
         """Raise EnvironmentProblem if the fault action is impossible on the member, or its effect could not be verified.
 
         This is called before anything is changed.
         """
         ...
 
-    async def do(self, context: ActionContext, condition: C_contra) -> None:
+    async def do(self, context: ActionContext, condition: Context) -> None:
         """Apply the fault action that ``condition`` describes to the member, and return once it is complete."""
         ...
 
-    async def undo(self, context: ActionContext, condition: C_contra) -> None:
+    async def undo(self, context: ActionContext, condition: Context) -> None:
         """Undo the fault action on the member, even if it was only partly applied, and return once nothing of it remains."""
         ...
 
-    async def measure(self, context: ActionContext, condition: C_contra, *, undone: bool) -> Mapping[Figure, float] | None:
+    async def measure(self, context: ActionContext, condition: Context, *, undone: bool) -> Mapping[Figure, float] | None:
         """Return measurements of the fault action's current effect on the member, or None if it has no effect.
 
         ``undone`` means that the action was undone, so no effect is expected.

@@ -1,7 +1,5 @@
 """The processes of one member, as faults on a single process see them, and the implementation for this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

@@ -5,8 +5,6 @@ forbidden text, or produced no file or no native file. The command runs in its o
 killed when it exits or times out.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

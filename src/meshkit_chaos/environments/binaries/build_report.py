@@ -1,7 +1,5 @@
 """The JSON report of ``native build`` (schema 1), and the differences between two builds."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

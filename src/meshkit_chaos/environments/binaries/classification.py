@@ -4,8 +4,6 @@ This module reads from a byte source and opens no files. The absence of contrary
 it needs machine code at its entry point, and headers that account for the whole file.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final

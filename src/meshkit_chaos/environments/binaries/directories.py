@@ -4,8 +4,6 @@ The digest covers each file's path, content and executable bit, and each link's 
 empty directories, so every checkout of a commit has the same digest. A copy has the digest of its original.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

@@ -4,8 +4,6 @@ Raises ``Malformed`` for headers that point outside the file or have implausible
 input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, Literal
 

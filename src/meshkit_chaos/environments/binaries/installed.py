@@ -1,7 +1,5 @@
 """Install verified copies of an environment's binaries, in both versions of an upgrade."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re

@@ -3,8 +3,6 @@
 The slices of a universal file are combined into one result. Raises ``Malformed`` for headers that point outside the file.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

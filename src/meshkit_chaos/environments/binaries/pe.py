@@ -3,8 +3,6 @@
 The result also shows whether the file is a .NET assembly. Raises ``Malformed`` for headers that point outside the file.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ An offset or size outside the source raises ``Malformed``. Whatever a header cla
 the requested size.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Each signature was seen in real files, or comes from the public source of the to
 ``docs/reference/environments.md``). Each is long enough not to occur by chance.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping

@@ -4,8 +4,6 @@ Raises NotReadable if a path is not a readable regular file. A file that changes
 never as native.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform
@@ -171,7 +169,7 @@ def _is_dotnet_assembly(path: Path) -> bool:
     try:
         source: ByteSource = FileSource(descriptor)
         return source.read(0, 2) == b"MZ" and read_pe(source).managed
-    except (Malformed, OSError):
+    except Malformed, OSError:
         return False
     finally:
         os.close(descriptor)

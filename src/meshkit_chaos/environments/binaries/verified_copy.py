@@ -5,8 +5,6 @@ and then executed through the same descriptor, so a substituted file is never ru
 sizes and times of its files are checked, because hashing it again would delay each restart.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Applies the settings of one version of an upgrade to an environment's variables, binaries and images."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

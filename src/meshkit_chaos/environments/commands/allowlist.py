@@ -5,8 +5,6 @@ roles, readiness, probes, prerequisites) runs only if it was allowed. The allowl
 files contained when permission was given.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

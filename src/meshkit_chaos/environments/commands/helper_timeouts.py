@@ -4,8 +4,6 @@ A limit is meant to detect a helper that hangs. Time in which the helper runs, o
 count. A helper that stays busy is given up after 20 times its limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import subprocess

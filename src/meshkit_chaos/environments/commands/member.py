@@ -3,8 +3,6 @@
 Secrets are filled into the arguments and redacted from the output.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Mapping

@@ -6,8 +6,6 @@ nginx) overwrite their environment. They are identified by their stdout or stder
 contains the marker.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

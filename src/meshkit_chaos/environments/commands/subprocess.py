@@ -7,8 +7,6 @@ Processes that a command leaves running after it exits, such as a member that it
 A command that reverts something needs no disk space: on a full disk, its output stays in memory and its pid is not recorded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Run an external tool, quote the end of its output, and name the package that provides a missing one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 Runs, ``env``, ``recover`` and ``doctor`` use only this interface, and never branch on the name of a kind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Open an environment of any kind from its state directory, for runs, the watchdog and ``recover``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver

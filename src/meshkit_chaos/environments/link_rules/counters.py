@@ -1,7 +1,5 @@
 """The evidence from the counters of installed rules: how many packets a fault affected, and whether any went around it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from meshkit_chaos.environments.link_rules.rules import (

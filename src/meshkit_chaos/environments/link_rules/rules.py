@@ -11,8 +11,6 @@ Every rule applies to an address set that the kernel empties at the layer's dead
 killed. Rules contain only numbers, addresses and digests, never user-written text.
 """
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 import itertools

@@ -3,8 +3,6 @@
 A failed check returns a result that describes what was received. Only bugs in this tool raise exceptions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -192,7 +190,7 @@ def check_json_body(check: HttpCheck, body: bytes) -> CheckResult:
     assert check.path is not None
     try:
         document = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return CheckResult(False, f"the response is not JSON: {_excerpt(body)}")
     found = value_at(document, check.path)
     if found is ABSENT:

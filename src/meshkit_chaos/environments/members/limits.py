@@ -1,7 +1,5 @@
 """Detects that someone else has replaced the resource limit of a fault."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Final
 

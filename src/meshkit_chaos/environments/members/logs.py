@@ -1,7 +1,5 @@
 """Copy the members' logs into a run's record, with a size limit and only from each member's own directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

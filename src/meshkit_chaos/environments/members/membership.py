@@ -4,8 +4,6 @@ A rejected change is retried until it is accepted, and raises EnvironmentProblem
 read from the list each time, so another process can continue after a crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -238,5 +236,5 @@ class MembershipClient:
             raise _RequestFailed(f"status {response.status_code}: {excerpt}")
         try:
             return json.loads(response.content)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise _RequestFailed("the response is not JSON") from None

@@ -1,7 +1,5 @@
 """Lists the HTTP and TCP requests in a run's files, so that drivers can check their addresses beforehand."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription

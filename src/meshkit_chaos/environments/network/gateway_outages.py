@@ -1,7 +1,5 @@
 """Detect outages and delays of the server through which members are reached, so that they are not blamed on the members."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -5,8 +5,6 @@ authorities are trusted. No proxy is used. Unreadable certificates make each req
 file cannot abort a rollback. ``require_usable_certificates`` reports them before a run.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """A minimal HTTP/1.1 server on the loopback interface, with optional TLS, for the fake metrics servers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl
@@ -63,9 +61,8 @@ async def serve_on_loopback(handler: Handler, *, tls: ssl.SSLContext | None = No
                 writer, await handler(request)
             ):
                 pass
-        except (ConnectionError, asyncio.CancelledError, asyncio.IncompleteReadError):
-            with suppress(AttributeError):  # Python 3.11.2 raises it for closed TLS
-                writer.transport.abort()  # the client left, or the server is stopping
+        except ConnectionError, asyncio.CancelledError, asyncio.IncompleteReadError:
+            writer.transport.abort()  # the client left, or the server is stopping
         finally:
             connections.discard(task)
             writer.close()

@@ -5,8 +5,6 @@ the ordinary exchange. For anything else, such as a redirect, an error status or
 and the caller uses the general client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Unix sockets are not supported, because no member is reached through one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import select

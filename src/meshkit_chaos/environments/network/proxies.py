@@ -5,8 +5,6 @@ distort the measurements. Raises ``CannotRun`` if a variable names an unusable p
 appear in messages.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field

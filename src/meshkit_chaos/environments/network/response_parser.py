@@ -4,8 +4,6 @@ httptools does the parsing. Any other head raises ``UnusualResponse``, so that a
 breaks its framing raises ``BrokenResponse``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import httptools

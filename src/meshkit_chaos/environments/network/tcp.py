@@ -1,7 +1,5 @@
 """Open a TCP connection to a member from this machine, without counting the DNS lookup as the member's time."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ipaddress

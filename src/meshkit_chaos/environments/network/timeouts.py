@@ -5,8 +5,6 @@ port-forward. The request's stopwatch pauses for all of them. Transports find it
 same for every kind of environment.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

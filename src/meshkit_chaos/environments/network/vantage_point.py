@@ -4,8 +4,6 @@ That is this machine, a member's own network namespace, or a client's. A member'
 network faults on the links do not affect observations.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Final, Protocol

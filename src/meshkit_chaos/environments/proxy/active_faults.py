@@ -1,20 +1,17 @@
 """The faults that are active in a proxy, its counters, and the queue in which a fault holds data back."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import re2
 
 from meshkit_chaos.faults import Impose
 from meshkit_chaos.faults.conditions import REQUEST_ACTIONS, ProxyFault
 
-Item = TypeVar("Item")
 Headers = Sequence[tuple[bytes, bytes]]
 
 
@@ -101,7 +98,7 @@ class ProxyState:
         return Treatment([fault for fault in self._on_requests if fault.selects(method, path, headers)])
 
 
-class DelayLine(Generic[Item]):
+class DelayLine[Item]:
     """Delivers items in their order, each when the faults that delay it have run their time or have been reverted."""
 
     def __init__(self, state: ProxyState, deliver: Callable[[Item], None]) -> None:

@@ -1,7 +1,5 @@
 """Finds the sockets with which callers reach a service directly, in the kernel's tables of TCP connections."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import sys

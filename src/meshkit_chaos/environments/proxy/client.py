@@ -1,7 +1,5 @@
 """Starts and controls the proxies of an environment, and turns their counters into the evidence for their faults."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -147,7 +145,7 @@ class Proxies:
                     return decode(await reader.readuntil(), ProxyStatus)
         except TimeoutError:
             raise EnvironmentProblem(f"the proxy of {service} did not respond within {_REPLY_TIMEOUT_S:g} s") from None
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             raise self._gone(service) from None
 
     def _gone(self, service: str) -> ProxyGone:

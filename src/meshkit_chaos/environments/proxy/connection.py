@@ -1,7 +1,5 @@
 """A caller's socket joined with one to the service, and the faults that apply to any TCP protocol."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

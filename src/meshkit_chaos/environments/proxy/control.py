@@ -1,7 +1,5 @@
 """The messages on a proxy's control socket, which are JSON lines. Every request is answered with the proxy's status."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 Responses pass byte for byte. Requests are written again from their parts, because the parser does not report their offsets.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from http import HTTPStatus, client

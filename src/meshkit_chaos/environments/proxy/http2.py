@@ -5,8 +5,6 @@ things end at the proxy. Headers are decoded and sent without compression, so th
 the proxy tracks the caller's connection window, so that a response that is held back does not stall the others.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple, cast
@@ -117,7 +115,7 @@ class Http2Relay:
         self._is_reading = True
         try:
             reader.feed(data)
-        except (HyperframeError, hpack.HPACKError):
+        except HyperframeError, hpack.HPACKError:
             self._connection.state.not_http += 1
             self._connection.reset()
         self._is_reading = False

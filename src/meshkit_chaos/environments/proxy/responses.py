@@ -1,7 +1,5 @@
 """The error response with which a proxy answers a request in place of its service."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshkit_chaos.environments.proxy.active_faults import Headers

@@ -4,8 +4,6 @@ The proxy listens only while its service accepts connections. Callers therefore 
 and a check that only connects does not succeed because of the proxy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -169,7 +167,7 @@ class Proxy:
     def _accept(self, listener: socket.socket, interface: ipaddress.IPv4Interface | ipaddress.IPv6Interface) -> None:
         try:
             sock, (host, _) = listener.accept()
-        except (BlockingIOError, ConnectionAbortedError):
+        except BlockingIOError, ConnectionAbortedError:
             return
         refusals = [fault for fault in self._state.on_connections if fault.rule.action == "refuse"]
         is_ours = ipaddress.ip_address(host) in interface.network

@@ -4,8 +4,6 @@ The number is a planning aid, not a limit, because the needs of a member depend 
 members used, and its verdict reports if they saturated the machine.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import dataclass

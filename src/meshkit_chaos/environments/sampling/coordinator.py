@@ -4,8 +4,6 @@ The indicators determine which metrics are kept and which probes run. Subscriber
 recorded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence

@@ -3,8 +3,6 @@
 Anything that was not observed counts as unknown, never as good.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ One round per second is read from ``/proc``. A metric that the kernel does not p
 the reason. Nothing raises, because missing host metrics do not invalidate a run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

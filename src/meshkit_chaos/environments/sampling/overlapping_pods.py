@@ -1,7 +1,5 @@
 """Samples the second pod that a member has while a Deployment replaces it."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence

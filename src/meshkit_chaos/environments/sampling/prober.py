@@ -8,8 +8,6 @@ A failure of the probe itself is no evidence about a member. The round then list
 With ``fixed_rate: false``, a probe runs up to ten times as often while its indicator is bad, which times the recovery better.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable

@@ -4,8 +4,6 @@ A tick that would start later than the grace period allows is skipped and counte
 compensated by two rounds in a row. Extra ticks can be requested between the scheduled ones without shifting the schedule.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -4,8 +4,6 @@
 ordinary text are rejected. No ``repr`` contains a value.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

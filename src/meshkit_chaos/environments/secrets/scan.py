@@ -4,8 +4,6 @@ Secrets should already have been redacted at their source. A secret in an event 
 declared secret is reported by name, which makes the run invalid.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator
 from functools import partial
@@ -40,7 +38,7 @@ def build_event_redactor(redactor: Redactor) -> EventRedactor:
             return event
         try:
             redacted: ev.AnyEvent = convert(_redact_nested(to_plain_data(event), redactor.declared), ev.AnyEvent)
-        except (msgspec.ValidationError, ValueError):
+        except msgspec.ValidationError, ValueError:
             return event
         return redacted
 

@@ -1,7 +1,5 @@
 """The files of a commit, and how a working tree differs from them. Paths start at the repository's root."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from pathlib import Path

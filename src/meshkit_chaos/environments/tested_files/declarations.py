@@ -4,8 +4,6 @@ Nothing is inferred from what a program may read. Every file belongs to the syst
 part of the test, or part of another project.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from collections.abc import Collection, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Lists the files that a run is about to test, and compares them with the commit in its label."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
@@ -130,5 +128,5 @@ def select_scripts(declared: Declarations, tracked: FileList) -> list[str]:
 def _read_digest(path: Path) -> str:
     try:
         return (hash_content(list_build(path, is_source=True)) if path.is_dir() else digest_of(path))[:16]
-    except (OSError, NotReadable):  # the deployment reports it
+    except OSError, NotReadable:  # the deployment reports it
         return ""

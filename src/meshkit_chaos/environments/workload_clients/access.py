@@ -1,7 +1,5 @@
 """What the clients of a workload need from an environment, whatever its kind."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path

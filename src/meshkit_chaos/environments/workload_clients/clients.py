@@ -1,7 +1,5 @@
 """The two kinds of workload client: the user's program, and HTTP or TCP requests."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -276,7 +274,7 @@ class ProgramClient:
         try:
             line = await process.stdout.readline()
             answer = json.loads(line) if line else None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             answer, line = None, line or b"a line that is too long"
         if not line:
             raise _BrokenProgram(f"the program exited; {describe_last_output(errors)}")

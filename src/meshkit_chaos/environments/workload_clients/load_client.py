@@ -1,7 +1,5 @@
 """The client of a request load, which sends many requests at once and opens connections as they are needed."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import ssl

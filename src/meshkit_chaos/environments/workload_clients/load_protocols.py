@@ -3,8 +3,6 @@
 A load sends the same request thousands of times, so each is encoded once. Responses are discarded as they arrive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from dataclasses import dataclass

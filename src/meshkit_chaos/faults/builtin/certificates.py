@@ -1,7 +1,5 @@
 """Certificate faults: a member presents a certificate that its peers must reject, or a new one that they must accept."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshkit_chaos.faults.builders import (

@@ -1,7 +1,5 @@
 """Clock faults, which change a member's own clock and never the machine's."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshkit_chaos.faults.builders import make_condition_effect, make_condition_inject, make_condition_revert

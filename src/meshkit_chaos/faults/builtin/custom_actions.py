@@ -1,7 +1,5 @@
 """Faults that run a custom action, which the user defines under ``named_levers`` in the environment file."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshkit_chaos.faults.actions import LeverCall, Lift

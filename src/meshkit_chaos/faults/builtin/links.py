@@ -3,8 +3,6 @@
 The result pairs each sender with its receivers. Raises ValueError if there is nothing at the other end of the targets' links.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

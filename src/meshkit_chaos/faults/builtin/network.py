@@ -4,8 +4,6 @@ Each fault is one layer on its targets' links, named after the injection. Layers
 A fault counts as having taken effect only if its layer is active and affected packets were counted.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from typing import Final, cast

@@ -1,7 +1,5 @@
 """Faults that evict members from a node or a whole zone."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshkit_chaos.faults.builders import make_condition_inject, make_condition_revert

@@ -1,7 +1,5 @@
 """Resource faults, which limit a member's CPU, memory, disk I/O, disk space or file descriptors, never the machine's."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshkit_chaos.faults.builders import make_condition_effect, make_condition_inject, make_condition_revert

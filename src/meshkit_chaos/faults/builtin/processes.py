@@ -1,7 +1,5 @@
 """Faults that kill, stop, pause or restart a member, or one of its processes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

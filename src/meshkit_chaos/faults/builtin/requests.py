@@ -1,10 +1,10 @@
 """Faults on the connections and requests to a member or dependency. Its proxy injects them, so they need no privileges."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable
 from typing import Final
+
+lazy import re2
 
 from meshkit_chaos.faults.builders import make_condition_inject, make_condition_revert
 from meshkit_chaos.faults.conditions import REQUEST_ACTIONS, Figure, ProxyAction, ProxyFault, Reading
@@ -75,8 +75,6 @@ def _build_rule(action: ProxyAction, aim: Aim) -> ProxyFault:
 
 def _check_patterns(aim: Aim) -> None:
     """Raise ValueError for a pattern that RE2 rejects. The proxy uses RE2, so that no request can make matching slow."""
-    import re2  # noqa: PLC0415  # only scenarios with a pattern need it
-
     options = re2.Options()
     options.log_errors = False
     for name in aim.parameters.keys() & {"path", "header"}:

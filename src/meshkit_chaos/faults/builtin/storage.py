@@ -1,7 +1,5 @@
 """Faults that destroy a member's stored data: a power loss, and a damaged file."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from typing import Final, cast, get_args

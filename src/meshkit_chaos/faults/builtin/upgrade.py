@@ -1,7 +1,5 @@
 """The faults that deploy members again: with another version, or with the same one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Step 3 of a decision: the next step for a case that closes the gate, or another commit to release (rule 10)."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from collections.abc import Callable, Iterator, Sequence

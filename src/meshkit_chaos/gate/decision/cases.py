@@ -1,7 +1,5 @@
 """One case for each required scenario, with its classified results and where it must pass, and the outcome of deciding it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property

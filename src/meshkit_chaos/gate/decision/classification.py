@@ -1,7 +1,5 @@
 """Step 1 of a decision: what each result is worth for one required scenario (rules 1, 3 and 5)."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace

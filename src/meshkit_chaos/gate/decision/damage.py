@@ -1,7 +1,5 @@
 """The check that neither damage nor an outdated index hides a result that counts against the build (rule 1)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 The rules are in ``docs/reference/gate-rules.md``. No step changes the input of another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 Each function returns a new result, and reads nothing but its arguments.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """The remarks of a decision: what it is based on, and what it ignored. None of them changes the answer."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from meshkit_chaos.base.clock import format_utc_minute

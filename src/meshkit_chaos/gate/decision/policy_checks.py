@@ -1,7 +1,5 @@
 """The checks that concern a requirement or the whole policy, and not one scenario."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

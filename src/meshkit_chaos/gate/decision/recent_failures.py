@@ -3,8 +3,6 @@
 With random injection offsets, a pass is evidence only about the offset that it used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import Final

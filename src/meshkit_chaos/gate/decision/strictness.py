@@ -5,10 +5,8 @@ within: 5 s → 60 s``. ``STRICTNESS_RULES`` has a rule for every key, and a tes
 cannot be ordered, such as two queries or two faults, any change counts, so that a person reviews it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec import UNSET, Struct, structs
 
@@ -27,8 +25,6 @@ from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 from meshkit_chaos.slo.probe import ActiveCheck, Probe
 from meshkit_chaos.slo.workload import RequestLoad, Workload
-
-T = TypeVar("T", m.Scenario, EnvironmentDescription)
 
 
 class Relaxation(Struct, frozen=True, kw_only=True):
@@ -77,7 +73,7 @@ def find_environment_relaxations(required: EnvironmentDescription, actual: Envir
     return tuple(Relaxation(sentence=change) for change in _compare_fields(required, actual, "environment"))
 
 
-def _without_credentials(required: T, actual: T) -> tuple[T, T]:
+def _without_credentials[T: (m.Scenario, EnvironmentDescription)](required: T, actual: T) -> tuple[T, T]:
     """Return two definitions with their credentials masked alike, because a description of a change may quote them."""
     names = getattr(required, "redact", None) or {}
     return Redactor(names=names).settings(comparable(required, actual))

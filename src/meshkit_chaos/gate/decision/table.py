@@ -9,8 +9,6 @@
 | Otherwise                                        |      | 0         |
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final

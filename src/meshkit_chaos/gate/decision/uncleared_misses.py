@@ -1,7 +1,5 @@
 """The excused misses of a build that no later pass has cleared, across all of its results of one scenario."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 

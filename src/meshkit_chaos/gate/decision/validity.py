@@ -1,7 +1,5 @@
 """How long gate decisions stay the same if neither the history nor the repository changes."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Which overrides accept a case's failures, and why the others are not used (rule 8)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final

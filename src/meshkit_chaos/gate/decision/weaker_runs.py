@@ -4,8 +4,6 @@ Such a run is no pass, but its samples may show a failure. Without this step, a 
 objective or make it informational, and then clear that failure with one lucky run of the required scenario.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec import structs
@@ -17,6 +15,7 @@ from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
 from meshkit_chaos.verdict.model import Verdict
+lazy from meshkit_chaos.history.importing.values import past_objectives
 
 
 def with_missed_objectives(
@@ -73,8 +72,6 @@ def _find_unenforced_objectives(required: Scenario, actual: Scenario, measured: 
 
 def _add_failures(run: PastRun, verdict: Verdict | None) -> PastRun:
     """Add the objectives that failed in the new evaluation, unless the run already failed on the same indicator."""
-    from meshkit_chaos.history.importing.values import past_objectives  # noqa: PLC0415  # slow to import
-
     if verdict is None or verdict.verdict != "fail":
         return run
 

@@ -1,7 +1,5 @@
 """Announcements: what a pipeline was about to run for a commit. They show that a result is missing, and may be a failure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
 from functools import cached_property

@@ -4,8 +4,6 @@ Only the policy's own branch and the branches that the policy lists are reviewed
 create a branch that is named like a release branch, so such a branch keeps the limits from the point where it forked.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Resolves commit names and ancestry with git, and reads a file at a ref."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import cache

@@ -1,14 +1,11 @@
 """Access to what the history's index lacks: the scenarios as they ran, and the samples of their runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
 
 from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.errors import ChaosError, HistoryProblem
@@ -21,9 +18,8 @@ from meshkit_chaos.history.model import HistoryReader, PastScenario, RecordedSce
 from meshkit_chaos.history.stores.folder import Store
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.verdict.model import Verdict
-
-if TYPE_CHECKING:
-    from meshkit_chaos.verdict.results import Results
+lazy from meshkit_chaos.verdict.evaluation import judge
+lazy from meshkit_chaos.verdict.results import Results, read_results
 
 _MAX_SEARCHED = 30
 """The number of a branch's newest invocations that are searched for one that ran a whole scenario file."""
@@ -56,8 +52,6 @@ def open_records(index: IndexReader, store: Store) -> Records:
 
 
 def _evaluate_records(index: IndexReader, store: Store, invocation: str, scenario: Scenario | None) -> Mapping[str, Verdict]:
-    from meshkit_chaos.verdict.evaluation import judge  # noqa: PLC0415  # slow to import, and rarely needed
-
     with _stored_results(index, store, invocation) as results:
         runs = zip(results.verdict.runs, results.records, strict=True) if results else ()
         if scenario is None:
@@ -67,8 +61,6 @@ def _evaluate_records(index: IndexReader, store: Store, invocation: str, scenari
 
 @contextmanager
 def _stored_results(index: IndexReader, store: Store, invocation: str) -> Iterator[Results | None]:
-    from meshkit_chaos.verdict.results import read_results  # noqa: PLC0415  # slow to import, and rarely needed
-
     name, results = index.bundle_of(invocation), None
     with ExitStack() as stack:
         with suppress(ChaosError, OSError):

@@ -3,8 +3,6 @@
 Paths start at the repository's root.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Everything that the gate reads about one build: its results, the failures of other builds, and what git requires."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property

@@ -5,8 +5,6 @@ can later prove that nothing before it was changed, removed or inserted. Without
 start goes unnoticed. Writers take a lock, and an entry is on disk before its hash is returned.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os
@@ -81,7 +79,7 @@ def verify_log(data: bytes, *, head: str = "") -> VerifiedLog:
     for number, line in enumerate(whole, 1):
         try:
             entry = decode(line, LogEntry)
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             problems.append(f"line {number} is not a valid entry")
             before = ""
             continue

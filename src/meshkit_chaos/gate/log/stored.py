@@ -4,8 +4,6 @@ They never open a gate, because every runner can write to the history. An overri
 override need a second approver.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache, partial
 from typing import Final
@@ -39,7 +37,7 @@ def read_decision(store: Store, name: str) -> Decision | None:
     data = store.read(name)
     try:
         decision = decode(verify_decision_file(name, data), Decision)
-    except (HistoryProblem, msgspec.MsgspecError, ValueError):
+    except HistoryProblem, msgspec.MsgspecError, ValueError:
         return None
     instants = (decision.at, *(at for entry in decision.accepted for at in (entry.created, entry.expires)))
     return decision if all(0 <= at < 2**63 for at in instants) else None

@@ -7,8 +7,6 @@ One decision covers all clusters and environments that the policy requires. Clas
 states one.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from meshkit_chaos.base.escaping import one_line

@@ -4,8 +4,6 @@ The size is limited, because GitHub drops a step summary of more than 1 MiB. Blo
 fit are omitted from the end and counted. All text from YAML files is escaped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A gate decision as terminal text: whether the gate is open, why, since when, and what would open it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The phrases and ordering that all reports of a gate decision share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Turn the request for an override into entries of the overrides file."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass

@@ -4,8 +4,6 @@ An override accepts one value of one objective of one scenario, for one commit o
 evidence: the scenario must have run.
 """
 
-from __future__ import annotations
-
 import hashlib
 import unicodedata
 from typing import Final, Literal

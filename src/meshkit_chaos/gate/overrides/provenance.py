@@ -1,7 +1,5 @@
 """Git checks of whether an overrides file was read from a protected branch, and access to its earlier versions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ branch resets the count. A renewal has the same scenario, objective and branch, 
 override expires. An override that names no protected branch matches any branch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Verification of approvers' SSH signatures on overrides, with OpenSSH and a file of allowed signers."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import tempfile

@@ -5,8 +5,6 @@ renewal without a second approver, or read from the commit under test. It can al
 scenario did not run, exceeded the accepted value, or passed anyway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct

@@ -5,8 +5,6 @@ would make the file invalid is rejected. If an entry cannot be inserted, the fil
 to paste.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
@@ -14,7 +12,7 @@ import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshkit_chaos.base.encodings import as_utf8
 from meshkit_chaos.base.errors import ChaosError, UsageError
@@ -24,9 +22,14 @@ from meshkit_chaos.history.projects.identity import detect_project
 from meshkit_chaos.scenario.input_files import build_document_error, read_document
 from meshkit_chaos.scenario.project.lookup import current_project
 from meshkit_chaos.slo.json_codec import to_plain_data
-
-if TYPE_CHECKING:
-    from meshkit_chaos.gate.overrides.model import Override, Overrides
+lazy from meshkit_chaos.gate.log.audit import GateLog, verify_log
+lazy from meshkit_chaos.gate.overrides.model import has_second_approver
+lazy from meshkit_chaos.gate.overrides.renewals import SECOND_APPROVER_FROM, snapshots_from_log
+lazy from meshkit_chaos.gate.policy.loader import load_overrides, parse_overrides
+lazy from meshkit_chaos.gate.policy.model import is_protected_branch
+lazy from meshkit_chaos.gate.reading import read_policy, with_renewal_counts
+lazy from meshkit_chaos.scenario.yaml.insertion import append_under_key
+lazy from meshkit_chaos.scenario.yaml.parser import parse_yaml
 
 
 def append_overrides(
@@ -83,9 +86,6 @@ def _insert_entry(file: Path, original: str, entry: dict[str, Any], key: str) ->
 
     Raises DocumentError if either text is invalid, and UsageError if the entry cannot be inserted.
     """
-    from meshkit_chaos.gate.policy.loader import load_overrides  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.yaml.insertion import append_under_key  # noqa: PLC0415  # start-up time
-
     existing = load_overrides(original.encode(), path=str(file))
     if existing.value is None:
         raise build_document_error(existing.errors, {str(file): original.encode()})
@@ -104,8 +104,6 @@ def _insert_entry(file: Path, original: str, entry: dict[str, Any], key: str) ->
 
 def _top_level_keys(text: str) -> frozenset[str]:
     """Return the top-level keys of a YAML text."""
-    from meshkit_chaos.scenario.yaml.parser import parse_yaml  # noqa: PLC0415  # start-up time
-
     root = parse_yaml(text.encode(), path="").root
     return frozenset(root.data) if root is not None and isinstance(root.data, dict) else frozenset()
 
@@ -146,11 +144,6 @@ def require_second_approver(overrides: Overrides, path: Path, log: Path | None) 
 
     The gate also counts deleted overrides, and would reject this one after it is merged.
     """
-    from meshkit_chaos.gate.log.audit import GateLog, verify_log  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.overrides.model import has_second_approver  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.overrides.renewals import SECOND_APPROVER_FROM, snapshots_from_log  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.reading import with_renewal_counts  # noqa: PLC0415  # start-up time
-
     entries = verify_log(GateLog(log).read()).entries if log is not None and log.exists() else ()
     newest = with_renewal_counts(
         overrides,
@@ -173,9 +166,6 @@ def _protected_branch_predicate() -> Callable[[str], bool]:
 
     If that file cannot be read, the function uses the default branch patterns.
     """
-    from meshkit_chaos.gate.policy.model import is_protected_branch  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.reading import read_policy  # noqa: PLC0415  # start-up time
-
     try:
         return read_policy(current_project().policy_file, None).reviews
     except ChaosError:
@@ -184,8 +174,6 @@ def _protected_branch_predicate() -> Callable[[str], bool]:
 
 def read_overrides_file(file: Path) -> Overrides:
     """Load an overrides file from the working tree. Raises UsageError and DocumentError."""
-    from meshkit_chaos.gate.policy.loader import parse_overrides  # noqa: PLC0415  # start-up time
-
     data = read_document(file)
     loaded = parse_overrides(data, path=str(file))
     if loaded.value is None:
@@ -197,8 +185,6 @@ def log_override(entry: Override, log: Path | None, now: int) -> None:
     """Append a new override to the gate log if there is one, and print the log's new head hash."""
     if log is None:
         return
-    from meshkit_chaos.gate.log.audit import GateLog  # noqa: PLC0415  # start-up time
-
     body = {"sentence": f"{entry.id}: {entry.scenario}, {entry.objective} {entry.accept}, by {entry.approver}"}
     logged = GateLog(log).append("override", {**body, "override": to_plain_data(entry)}, at=now)
     logger.info(f"log head {logged.hash}")

@@ -1,7 +1,5 @@
 """The environments and clusters that a project file lists."""
 
-from __future__ import annotations
-
 from meshkit_chaos.gate.policy.model import ProjectEnvironments
 from meshkit_chaos.gate.policy.required import Place
 from meshkit_chaos.scenario.project.settings import PROJECT_FILE, ProjectSettings, is_file_name

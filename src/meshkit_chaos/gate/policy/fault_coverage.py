@@ -1,7 +1,5 @@
 """Whether an edited scenario can still inject the faults with which an earlier version failed."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from meshkit_chaos.gate.decision.strictness import fault_steps, has_gentler_steps

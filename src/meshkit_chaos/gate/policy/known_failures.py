@@ -1,7 +1,5 @@
 """The policy's ``known_failures``: a result as it would be if those objectives could not fail."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from msgspec import structs

@@ -4,8 +4,6 @@ Each loader takes a file's bytes and the path to show in messages. It returns th
 once. The caller reads the file and, to detect expired overrides, the clock.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """The data model of a gate policy, with all defaults filled in. Points in time are ns since the epoch."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Calculation of when the policy's nightly run was due. All times are ns since the epoch."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime, tzinfo
 from typing import TYPE_CHECKING, Final
@@ -45,7 +43,7 @@ def _is_zone_available(name: str) -> bool:
     """Return whether this machine's time zone database contains the named zone."""
     try:
         return ZoneInfo(name) is not None
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         return False
 
 

@@ -3,8 +3,6 @@
 Paths start at the repository's root.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from meshkit_chaos.history.model import PastScenario

@@ -4,8 +4,6 @@ The models mirror the YAML files, leave defaults unset, and reject anything outs
 source of the JSON Schemas and of the reference.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final, Literal

@@ -1,7 +1,5 @@
 """Selection of the scenarios that a requirement covers, by id, glob, tag, module and severity."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
 

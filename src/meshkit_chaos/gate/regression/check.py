@@ -1,7 +1,5 @@
 """The policy's ``regression`` check: a scenario that met its limits must be no worse than in earlier releases (rule 9)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

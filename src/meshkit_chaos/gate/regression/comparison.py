@@ -6,8 +6,6 @@ release. The configured false alarm rate applies to one objective. It is divided
 counts with its upper bound, and a new time with its lower bound.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

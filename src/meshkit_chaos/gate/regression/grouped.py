@@ -4,13 +4,10 @@ Pooling the clusters of a class reveals a small change in all of them. Comparing
 that the others would hide. Each method gets half of the configured false alarm rate.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import comb
-from typing import TypeVar
 
 from msgspec import Struct, structs
 
@@ -23,8 +20,6 @@ from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.trends.statistics import fisher_min_p_value
 from meshkit_chaos.history.views.injection_windows import distinct_windows, filter_by_window
 from meshkit_chaos.slo import Ratio
-
-_Group = TypeVar("_Group")
 
 
 class Shortfall(Struct, frozen=True):
@@ -217,7 +212,7 @@ def _filter_by_class(results: Sequence[PastScenario], environment_class: str) ->
     return [one for one in results if one.environment_class == environment_class]
 
 
-def _count_possible_alarms(groups: Sequence[_Group], compare: Callable[[_Group], Sequence[Comparison]]) -> int:
+def _count_possible_alarms[G, Group](groups: Sequence[G], compare: Callable[[G], Sequence[Comparison]]) -> int:
     """Count the groups of runs that share the false alarm rate, at least 1.
 
     A group that is too small to raise an alarm takes no share. Otherwise, one manual run would weaken the other comparisons.

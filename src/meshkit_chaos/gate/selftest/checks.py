@@ -4,8 +4,6 @@ The control comes first, because a gate that can never open proves nothing by st
 of invalid override is tried for each blocking requirement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Self-test cases in which a failure is hidden by retrying, invalidating, pruning, renaming or relabelling."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

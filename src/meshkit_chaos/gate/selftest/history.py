@@ -4,8 +4,6 @@ It contains a build, passing results for each requirement, an old release to com
 of its values were measured.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 A file is named ``announcements/2026/11/<ULID>-<commit key>-<digest>.json``. This package treats its content as opaque bytes.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

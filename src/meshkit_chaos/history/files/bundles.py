@@ -5,8 +5,6 @@ depend on the compressor. Bundles are untrusted input. Before anything reaches t
 whatever ``pack_bundle`` cannot have written: a wrong name, a link, an unexpected path, a duplicate or a decompression bomb.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

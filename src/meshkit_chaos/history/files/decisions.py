@@ -3,8 +3,6 @@
 A file is named ``decisions/2026/11/<ms>-<plain|override>-<digest>.json``. This package treats its content as opaque bytes.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -6,8 +6,6 @@ notification that was delivered anywhere is never sent again. This package treat
 HistoryProblem for a record that does not match its name, or that does not fit in a row.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any, Final, Literal, get_args

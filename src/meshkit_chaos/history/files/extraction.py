@@ -1,7 +1,5 @@
 """Temporary extraction of an invocation's bundle, so that its results can be read."""
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What a store has of each bundle, and the search for files that are damaged or missing from the index."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
@@ -71,7 +69,7 @@ class StoredFiles:
         for name, content in read_files(self.store, names):
             try:
                 yield decode_record(name, require_content(content))
-            except (HistoryAway, NewerFormat):
+            except HistoryAway, NewerFormat:
                 raise
             except HistoryProblem:
                 continue
@@ -137,7 +135,7 @@ def find_damage(name: str, data: bytes | HistoryProblem) -> str:
     """Return why a file is not what its name promises, or "" if it is intact. Raises HistoryAway and NewerFormat."""
     try:
         _check_file(name, require_content(data))
-    except (HistoryAway, NewerFormat):
+    except HistoryAway, NewerFormat:
         raise
     except HistoryProblem as problem:
         return problem.message

@@ -6,8 +6,6 @@ size limits per file, run and invocation, together with how much was left out an
 Reading raises HistoryProblem for an archive that ``pack_logs`` cannot have written.
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import re

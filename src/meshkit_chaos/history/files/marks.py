@@ -4,8 +4,6 @@ A mark is a small file next to the bundles (``marks/2026/11/<ulid>-<digest>.json
 survives the loss of the index. Reading raises HistoryProblem for a mark that does not match its name.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ A record is named ``records/2026/11/<invocation>-<bundle digest>-<commit>-<line>
 records without reading them. A *line* is the invocations that run the same scenarios for one branch, cluster and trigger.
 """
 
-from __future__ import annotations
-
 import gzip
 import re
 from collections.abc import Sequence

@@ -4,12 +4,10 @@ Such a run evaluates as invalid or as crashed, and a retry would replace it. So 
 wrote serve as witnesses of its failures.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -35,7 +33,6 @@ from meshkit_chaos.verdict.model import InvocationVerdict, Verdict
 from meshkit_chaos.verdict.repeats.invocation import build_invocation_verdict
 from meshkit_chaos.verdict.results import Results
 
-_Reported = TypeVar("_Reported", InvocationVerdict, Verdict)
 _REBUILT: Final = "rebuilt from verdict.json"
 """Stands for the tool's version in a log that replaces a lost one."""
 
@@ -142,9 +139,9 @@ def _read_reported_runs(out: Path | None, results: Results) -> Collection[Verdic
     return [run for run in own if run.run in announced]
 
 
-def _read_file(path: Path, kind: type[_Reported]) -> _Reported | None:
+def _read_file[Reported: (InvocationVerdict, Verdict)](path: Path, kind: type[Reported]) -> Reported | None:
     try:
         found = decode(path.read_bytes(), kind)
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+    except OSError, msgspec.MsgspecError, UnicodeDecodeError:
         return None
     return None if found.what_if or (isinstance(found, InvocationVerdict) and not is_ulid(found.invocation)) else found

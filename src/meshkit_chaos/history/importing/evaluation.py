@@ -1,7 +1,5 @@
 """Evaluation of an invocation's evidence into its bundle, its record with the scenario definitions, and its reports."""
 
-from __future__ import annotations
-
 import re
 import tempfile
 from collections.abc import Callable, Iterator, Mapping

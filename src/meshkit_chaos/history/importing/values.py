@@ -3,8 +3,6 @@
 The same results give the same values on every machine.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from typing import Final

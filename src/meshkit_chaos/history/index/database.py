@@ -5,8 +5,6 @@ not installed. SQLite is one file in WAL mode. There, a write transaction holds 
 has read stays valid. A write transaction is on disk when it ends.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -21,6 +19,7 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.engine import URL, Connection, Engine
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
+lazy from alembic import command, config, util
 
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import HistoryProblem
@@ -408,8 +407,6 @@ def _upgrade(connection: Connection, *, name: str) -> None:
     if not sa.inspect(connection).get_table_names():
         _create_schema(connection)
         return
-    from alembic import command, config, util  # noqa: PLC0415  # takes 0.2 s, and is needed once in a history's life
-
     settings = config.Config(attributes={"connection": connection})
     settings.set_main_option("script_location", str(Path(__file__).with_name("migrations")).replace("%", "%%"))
     try:

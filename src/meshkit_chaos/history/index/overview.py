@@ -4,8 +4,6 @@ No result is loaded in full: a page of a hundred scenarios over sixty nights cov
 time for each.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
@@ -76,7 +74,7 @@ class DatabaseOverview(IndexReader, OverviewReader):
             )
 
 
-def _select_daily_totals(scenarios: Sequence[str]) -> sa.Select[Any]:
+def _select_daily_totals(scenarios: Sequence[str]) -> sa.Select[*tuple[Any, ...]]:
     """Build the query for the fields of ``DailyTotal``, which are further split by branch label and by context."""
     branch = sa.select(subjects.c.value).where(subjects.c.invocation == results.c.invocation, subjects.c.key == "branch")
     # A pipeline's result is never an experiment. Without its context, the results of all clusters fall into one group.

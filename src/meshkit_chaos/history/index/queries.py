@@ -5,8 +5,6 @@ subject is looked up first, while a common one is only compared during the walk.
 text.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """The readers of the index: the database implementation of ``HistoryReader``, and one that loads runs lazily."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -3,8 +3,6 @@
 SQLite returns booleans as numbers from such a statement.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Any

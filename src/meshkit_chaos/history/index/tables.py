@@ -5,8 +5,6 @@ JSON text. Values that are searched have a column and an index. A result is one 
 their objectives refer to it. ``migrations`` upgrades older schemas.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from sqlalchemy import BigInteger, Boolean, Column, ForeignKey, Index, Integer, MetaData, Table, Text, UniqueConstraint

@@ -1,7 +1,5 @@
 """A value that changes whenever the results or the deliveries in a history's index do."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Final
 

@@ -3,8 +3,6 @@
 Take the lock first. In PostgreSQL, it serialises the writers of one resource. SQLite has only one writer anyway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Giving up never loses a known failure: a record outlives its bundle, and a record's name outlives its content.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Retention: dropping old bundles with their logs and reports. Records, results and decisions are kept for ever."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

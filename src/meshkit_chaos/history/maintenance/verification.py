@@ -4,8 +4,6 @@ Only facts are compared, never sentences. A difference is either damage, or a re
 than the version that stored it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
@@ -275,7 +273,7 @@ def _compare_bundle(history: History, files: StoredFiles, bundle: str, verdict_f
 def _read_stored_verdict(history: History, name: str | None) -> InvocationVerdict | None:
     try:
         return decode(history.store.read(name), InvocationVerdict) if name else None
-    except (ChaosError, msgspec.MsgspecError):
+    except ChaosError, msgspec.MsgspecError:
         return None
 
 

@@ -4,8 +4,6 @@ A history has one *area* for each project, with its own tables and files. The fi
 earlier versions keep everything. So their records need no migration, and their runners never see another project's data.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,11 +1,9 @@
 """The registry of the projects that share an index or a remote, and the file stores for their areas."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from posixpath import normpath
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 from sqlalchemy.engine import Connection
@@ -29,7 +27,6 @@ from meshkit_chaos.slo.json_codec import decode, encode
 
 AREAS_DIRECTORY: Final = "projects"
 ENTRY_NAME: Final = re.compile(rf"{AREAS_DIRECTORY}/\d{{6}}\.json")
-_StoreT = TypeVar("_StoreT", bound=FileStore)
 
 
 class UnknownProject(HistoryProblem):
@@ -172,10 +169,10 @@ def decode_project(data: bytes) -> Project:
     return entry
 
 
-class RemoteArea(Generic[_StoreT]):
+class RemoteArea[StoreT: FileStore]:
     """A view of one project's files in a store that several projects share."""
 
-    def __init__(self, store: _StoreT, area: str) -> None:
+    def __init__(self, store: StoreT, area: str) -> None:
         self._store, self._prefix = store, f"{AREAS_DIRECTORY}/{area}/"
 
     @property

@@ -1,7 +1,5 @@
 """Which files a job needs from a remote, and which of them the last pull could not read."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -81,7 +79,7 @@ def read_pull_status(store: Store) -> PullStatus:
         return PullStatus()
     try:
         return decode(store.read(_NAME), PullStatus)
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         return PullStatus(is_partial=True, failure=f"{store.where}/{_NAME} is damaged")
 
 

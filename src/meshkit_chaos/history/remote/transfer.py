@@ -3,8 +3,6 @@
 Damaged files are rejected by name while the rest is imported. Those that may hide a failure are noted for the gate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A store maps names to bytes. A name is a relative path of plain words. ``add`` n
 retention use ``change``. In a directory, files appear atomically and links are not followed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

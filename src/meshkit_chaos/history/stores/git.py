@@ -5,8 +5,6 @@ repository, only the remotes and authentication settings are read, and its work 
 HistoryProblem for a branch with other content, and for any git error, with git's own message.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import itertools

@@ -4,8 +4,6 @@ Credentials, region and endpoint come from the ``AWS_*`` variables. Files are cr
 decides which of two writers came second. Raises UsageError for an invalid address, and HistoryProblem for any server error.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os
@@ -14,15 +12,19 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy import obstore  # optional dependency
+lazy from obstore.exceptions import (
+    AlreadyExistsError,  # optional dependency
+    BaseError,  # optional dependency
+)
+lazy from obstore.store import RetryConfig, S3Store
 
 from meshkit_chaos.base.errors import HistoryProblem, UsageError
 from meshkit_chaos.base.secret_variables import read_secret_variable
 from meshkit_chaos.history.retry import NO_RETRY, HistoryAway, Retry, one_timeout
 from meshkit_chaos.history.stores.folder import FileOrProblem, check_file_size, is_safe_name, try_read
-
-if TYPE_CHECKING:
-    from obstore.store import RetryConfig, S3Store
 
 SCHEME: Final = "s3://"
 _PARALLEL_READS: Final = 16
@@ -56,8 +58,6 @@ class BucketStore:
 
     def names(self, below: str = "") -> frozenset[str]:
         """Return the names of the files in the S3 bucket, or only of those in the directory ``below``."""
-        import obstore  # noqa: PLC0415  # optional dependency
-
         with self._translate_errors("listed"):
             pages = obstore.list(self._store, below or None)
             tags = {item["path"]: item["e_tag"] or "" for page in pages for item in page if is_safe_name(item["path"])}
@@ -70,8 +70,6 @@ class BucketStore:
 
     def read(self, name: str) -> bytes:
         """Download a file from the S3 bucket. Raises HistoryProblem if it is missing or too large."""
-        import obstore  # noqa: PLC0415  # optional dependency
-
         with self._translate_errors(f"read ({name})"):
             response = obstore.get(self._store, name)
             check_file_size(response.meta["size"], f"{self._url}/{name}")
@@ -89,9 +87,6 @@ class BucketStore:
 
     def _add(self, name: str, data: bytes) -> bool:
         """Upload one file unless it exists, and return whether it was uploaded."""
-        import obstore  # noqa: PLC0415  # optional dependency
-        from obstore.exceptions import AlreadyExistsError  # noqa: PLC0415  # optional dependency
-
         if name in self._added and self._exists(name):  # avoid uploading the file twice
             return False
         with self._translate_errors(f"written ({name})"):
@@ -112,8 +107,6 @@ class BucketStore:
         return True
 
     def change(self, files: Mapping[str, bytes | None]) -> None:
-        import obstore  # noqa: PLC0415  # optional dependency
-
         for name, data in sorted(files.items(), key=lambda file: file[1] is None):
             with self._translate_errors(f"changed ({name})"):
                 if data is None:
@@ -127,8 +120,6 @@ class BucketStore:
 
         ``action`` completes the message "cannot be …".
         """
-        from obstore.exceptions import BaseError  # noqa: PLC0415  # optional dependency
-
         with one_timeout(self._url):
             try:
                 yield

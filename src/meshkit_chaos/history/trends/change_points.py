@@ -10,8 +10,6 @@ on each other, such as during a slow week on one machine, are not exchangeable. 
 the runs did change, although perhaps not because of a build.
 """
 
-from __future__ import annotations
-
 import sys
 from bisect import bisect_left, bisect_right
 from collections import Counter

@@ -4,8 +4,6 @@ The input is the scenario's runs, oldest first. Changes are detected in the time
 run that never converged counts as a failure, but has no time. Runs that were marked invalid or have no evidence are ignored.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby

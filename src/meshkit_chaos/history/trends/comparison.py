@@ -4,8 +4,6 @@ Every difference is shown with its size, worst first. A difference that chance c
 rates use Fisher's exact test, and times use the rank test of ``change_points``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from math import inf, log
 from typing import Final, Literal

@@ -5,8 +5,6 @@ bound: with few failures, hardly any position can look that bad. Here each order
 positions look bad.
 """
 
-from __future__ import annotations
-
 from math import exp, lgamma
 from typing import Final
 

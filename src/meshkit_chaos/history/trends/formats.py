@@ -1,7 +1,5 @@
 """Formats dates, builds, branches, times and failure rates, and groups results by branch. Timestamps are in UTC."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from functools import lru_cache

@@ -5,8 +5,6 @@ distribution is assumed. Exact tests are conservative: their false alarm rate is
 such as a machine that gets slower for all releases, runs are not exchangeable and nothing is guaranteed.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from functools import lru_cache
@@ -155,7 +153,7 @@ def _rank_null_counts(old_runs: int, new_runs: int) -> tuple[int, ...]:
     counts = [1]
     for i in range(1, few + 1):
         counts += [0] * many
-        counts[many + i :] = list(map(sub, counts[many + i :], counts))
+        counts[many + i :] = list(map(sub, counts[many + i :], counts, strict=False))
         for start in range(i):
             counts[start::i] = accumulate(counts[start::i])
     return tuple(counts)

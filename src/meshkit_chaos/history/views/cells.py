@@ -1,7 +1,5 @@
 """Summaries of scenario results: cells of an overview table, and daily totals."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec import Struct

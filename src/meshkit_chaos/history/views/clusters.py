@@ -4,11 +4,9 @@ A pass in one cluster is no evidence against a failure in another. Some users cr
 distinguish nothing, so their results are treated as one series.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from msgspec import structs
 
@@ -34,17 +32,14 @@ class HistoryEntry(Protocol):
         ...
 
 
-_Result = TypeVar("_Result", bound=HistoryEntry)
-
-
 def cluster_of(entry: HistoryEntry) -> str:
     """Return the ``cluster`` label of an invocation or result, or an empty string."""
     return entry.subject.get("cluster", "")
 
 
-def group_by_cluster(results: Iterable[_Result]) -> dict[str, list[_Result]]:
+def group_by_cluster[Result: HistoryEntry](results: Iterable[Result]) -> dict[str, list[Result]]:
     """Group results by cluster, keeping their order. Results without a cluster are under the empty name."""
-    found: dict[str, list[_Result]] = {}
+    found: dict[str, list[Result]] = {}
     for result in results:
         found.setdefault(cluster_of(result), []).append(result)
     return found
@@ -91,7 +86,7 @@ def is_throwaway_cluster(entry: HistoryEntry, history: HistoryReader, query: Res
     return before is not None and is_single_fanout(history.results(restrict_to_cluster(cluster_of(before), query)))
 
 
-def cluster_series(entry: HistoryEntry, results: Sequence[_Result]) -> Sequence[_Result]:
+def cluster_series[Result: HistoryEntry](entry: HistoryEntry, results: Sequence[Result]) -> Sequence[Result]:
     """Return the results from an entry's cluster, or all results if that cluster has no history of its own."""
     own = [other for other in results if cluster_of(other) == cluster_of(entry)]
     return own if cluster_of(entry) and len({other.subject.get("commit", other.at) for other in own}) > 1 else results

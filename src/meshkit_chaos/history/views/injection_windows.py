@@ -4,8 +4,6 @@ Runs that inject right after their baseline are no evidence about other points i
 with each other, and runs with an injection window only with runs of the same window.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

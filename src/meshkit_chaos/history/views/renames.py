@@ -4,8 +4,6 @@ A scenario declares its former id with ``was``. A query for an old id is answere
 rename has its id at that time in ``was``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Construction of the command line that repeats a recorded run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from msgspec import structs

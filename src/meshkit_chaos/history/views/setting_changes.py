@@ -1,7 +1,5 @@
 """Differences other than the commit between two results of a scenario. If a setting changed, no commit is blamed."""
 
-from __future__ import annotations
-
 from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.history.views.injection_windows import distinct_windows
 

@@ -1,7 +1,5 @@
 """The dependencies that the senders of all notification channels share."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -10,8 +10,6 @@ The caller checks for its service's documented success response, and describes a
 ``ChannelHttpClient.describe_unexpected``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 import json as json_text
@@ -20,7 +18,7 @@ import ssl
 from collections.abc import Collection, Coroutine, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import httpx2
 from msgspec import Struct
@@ -49,7 +47,6 @@ _SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
 _DEFAULT_HEADERS: Final = {"Accept": "application/json", "Accept-Encoding": "identity", "User-Agent": "meshkit-chaos"}
 _HTML_PAGE: Final = re.compile(rb"<(?:!doctype\s+html|html|head|body|form|script|meta)[\s>]", re.IGNORECASE)
 _HTML_TITLE: Final = re.compile(rb"<title>([^<]{1,200})</title>", re.IGNORECASE)
-_T = TypeVar("_T")
 
 
 class Reply(Struct, frozen=True, kw_only=True):
@@ -64,7 +61,7 @@ class Reply(Struct, frozen=True, kw_only=True):
         """Return the body parsed as JSON, or None if it is incomplete or not JSON."""
         try:
             return None if self.broken else json_text.loads(self.body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
 
     def has_body(self, expected: bytes) -> bool:
@@ -243,7 +240,7 @@ def host_of(url: str) -> str:
     try:
         parsed = httpx2.URL(url)
         return f"{parsed.scheme}://{parsed.netloc.decode('ascii').rpartition('@')[2]}"
-    except (ValueError, httpx2.InvalidURL):
+    except ValueError, httpx2.InvalidURL:
         return "(an invalid URL)"
 
 
@@ -279,7 +276,7 @@ async def _send_and_read(client: httpx2.AsyncClient, request: httpx2.Request, pr
     return "" if coding == "identity" else f"responded with content-encoding {coding[:20]}, which was not requested"
 
 
-def _run_in_new_loop(coroutine: Coroutine[Any, Any, _T]) -> _T:
+def _run_in_new_loop[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine on a new event loop. Unlike ``asyncio.run``, do not wait for a hanging DNS resolver thread."""
     loop = asyncio.new_event_loop()
     try:

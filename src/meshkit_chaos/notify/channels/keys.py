@@ -3,8 +3,6 @@
 A literal secret in place of a secret reference is rejected, without being repeated in the error.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from abc import abstractmethod

@@ -1,7 +1,5 @@
 """The accounts that scenario owners (people and teams) have in each notification channel."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from meshkit_chaos.notify.channels.mail.sender import Email

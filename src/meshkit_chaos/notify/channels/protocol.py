@@ -4,10 +4,8 @@ A sender never retries, sleeps, or raises because of a server's behaviour. It ma
 the outcome. Retries, rate limits and unknown outcomes are handled by the outbox, so that all channels behave alike.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import Final, Literal, Protocol, TypeVar, get_args
+from typing import Final, Literal, Protocol, get_args
 
 import msgspec
 from msgspec import Struct
@@ -85,12 +83,11 @@ class Sender(Protocol):
         ...
 
 
-_T = TypeVar("_T")
 _Method = Literal["open", "render", "send", "look_up"]
 _EXPECTED: Final = {"render": (RequestPreview,), "send": get_args(SendOutcome), "look_up": get_args(LookupResult)}
 
 
-def require_valid_result(method: _Method, result: _T) -> _T:
+def require_valid_result[T](method: _Method, result: T) -> T:
     """Return the result of a channel's method. Raises TypeError if it is not what that method must return."""
     if method == "open":
         if not callable(getattr(result, "send", None)):
@@ -105,7 +102,7 @@ def require_valid_result(method: _Method, result: _T) -> _T:
     return result
 
 
-def call_channel(channel: str, method: _Method, call: Callable[[], _T]) -> _T:
+def call_channel[T](channel: str, method: _Method, call: Callable[[], T]) -> T:
     """Call a channel's method, and check its result. Raises PluginError, which names both, if the channel has a bug."""
     try:
         return require_valid_result(method, call())

@@ -3,8 +3,6 @@
 Everything else about a kind is in its own package, so that no other code has to check a channel's kind.
 """
 
-from __future__ import annotations
-
 import inspect
 from typing import Annotated, Any, Final
 

@@ -1,7 +1,5 @@
 """Shared code for send-only channels, in which a message cannot be looked up, edited or replied to."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import ClassVar, Final, Literal
 

@@ -1,7 +1,5 @@
 """The base class for the settings of all notification channels, and their connection settings."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, ClassVar
 
 from msgspec import Struct

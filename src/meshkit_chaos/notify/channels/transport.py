@@ -1,7 +1,5 @@
 """The timeout and TLS settings with which a channel's server is contacted."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

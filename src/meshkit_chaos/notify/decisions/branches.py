@@ -6,8 +6,6 @@ one message. Earlier versions did not record the branch: their threads belong to
 else to the default branch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from fnmatch import fnmatchcase
 from typing import Final

@@ -5,8 +5,6 @@ failure, one second slower, is the same cause. ``v1`` keys are derived from thes
 Causes on the default branch use the ``v1`` key.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final, Literal
 

@@ -6,8 +6,6 @@ in ``digest_every``. The thread ends after ``close_after`` consecutive passes. U
 summary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial

@@ -4,8 +4,6 @@ A closed gate is reported when it closes, when it has new reasons, and in remind
 it had been reported as closed. An override is reported once when it is used, and once before it expires.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product

@@ -4,8 +4,6 @@ A cause in many clusters is reported once. Passes in other clusters prove nothin
 queries to the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile

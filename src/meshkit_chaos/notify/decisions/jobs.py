@@ -1,7 +1,5 @@
 """The jobs that a project runs every night, the job of a result, and the jobs that have no result."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

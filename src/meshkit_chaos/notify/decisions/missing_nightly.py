@@ -4,8 +4,6 @@ A run that never starts cannot report itself, so the policy's schedule is compar
 reported at once, with mentions, and further ones in reminders. The next run that arrives is also reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import product

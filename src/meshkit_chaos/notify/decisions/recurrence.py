@@ -4,8 +4,6 @@ The input is an invocation's results and a history. Results that users invalidat
 the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import filterfalse, takewhile

@@ -4,8 +4,6 @@ The same inputs give the same notifications with the same keys. A notification i
 invocation again, or after it gained results, adds only what is new.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta

@@ -4,8 +4,6 @@ A thread on a channel is about a failure cause, a night, the gate or an override
 open until its recovery is reported. If the failure returns, the thread starts its next episode.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property

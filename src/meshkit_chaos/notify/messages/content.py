@@ -3,8 +3,6 @@
 The line has the trend's label, a bar for each value, the newest value and the limit. A missing value is a dot, never a low bar.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """The notification messages about a failure cause: it started, continues, changed, or is resolved."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

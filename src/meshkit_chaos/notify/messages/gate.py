@@ -1,7 +1,5 @@
 """The notification messages about the release gate and its overrides."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from meshkit_chaos.base.clock import format_utc_minute

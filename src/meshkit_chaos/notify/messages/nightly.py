@@ -1,7 +1,5 @@
 """The notification messages for the nightly summary, dirty environments, and missing nightly runs."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

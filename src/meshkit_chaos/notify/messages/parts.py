@@ -3,8 +3,6 @@
 Text from scenarios, targets and users is reduced to one printable line here. Markup is escaped later, by each channel.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

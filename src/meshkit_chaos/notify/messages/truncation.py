@@ -5,8 +5,6 @@ link, the facts, the command, the trend, the list items in order, and the other 
 shortened list ends with the number of omitted items.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from math import isfinite

@@ -6,8 +6,6 @@ A live worker keeps its lease with ``renew``. ``record_outcome`` stores the outc
 the meantime. A successful delivery is always stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, Literal
 

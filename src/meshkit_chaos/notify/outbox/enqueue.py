@@ -4,8 +4,6 @@ The caller supplies pure functions that decide the notifications. They run while
 notifications. ``preview_notifications`` does the same and then rolls back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ counts until its end leaves the window, so at most a twentieth of the rate goes 
 transaction, and use the database's clock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ earlier ones, so a hundred pipelines with the same failure produce one notificat
 version cannot read raises HistoryProblem.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from operator import itemgetter

@@ -6,8 +6,6 @@ current request. An exception from a sender is our bug: the row records that the
 notified.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -1,7 +1,5 @@
 """Read the routes file, and open its channels with their secrets."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator, Mapping

@@ -4,14 +4,12 @@ The caller reads the file. The result is either the settings with any warnings, 
 secret: a literal secret is rejected without being shown.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 from pydantic import Field, create_model
 
@@ -147,7 +145,6 @@ def _lint_links(links: LinkTemplates, *, at: Location) -> None:
 
 
 _MIN_SECRET_LENGTH: Final = 8
-Value = TypeVar("Value")
 
 
 def load_routing(data: bytes, *, path: str, labels: ScenarioLabels | None = None, project: str = "") -> LoadResult[Routing]:
@@ -275,6 +272,6 @@ def _build_links(text: LinksText) -> LinkTemplates:
     return LinkTemplates(invocation=text.invocation or "", compare=text.compare or "", dashboard=text.dashboard or "")
 
 
-def _or_default(value: Value | None, default: Value) -> Value:
+def _or_default[Value](value: Value | None, default: Value) -> Value:
     """Return the value, or the default if the value is None."""
     return default if value is None else value

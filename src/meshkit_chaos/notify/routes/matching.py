@@ -1,7 +1,5 @@
 """Matching of events against routes, with the explanations that ``notify preview`` prints."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from typing import Final

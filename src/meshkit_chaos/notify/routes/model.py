@@ -3,8 +3,6 @@
 A secret appears only as a reference to an environment variable or a file, which the sender reads.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct, structs
 
 from meshkit_chaos.notify.channels.settings import Channel

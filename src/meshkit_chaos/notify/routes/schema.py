@@ -4,8 +4,6 @@ The models mirror the file, with defaults not yet filled in, and reject unknown 
 JSON Schema and of the reference page. The keys of each channel are defined in ``channels``.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field

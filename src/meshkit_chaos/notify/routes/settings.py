@@ -1,7 +1,5 @@
 """The settings that channels need too: scenario owners, and the thresholds for grouping, reminders and tickets."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from meshkit_chaos.slo import Duration

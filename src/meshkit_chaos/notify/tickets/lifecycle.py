@@ -4,8 +4,6 @@ Each failure cause has one ticket. The rules never open a second ticket beside a
 "won't fix", or close one before enough clean results. A step never changes what users wrote, chose or assigned.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal
 

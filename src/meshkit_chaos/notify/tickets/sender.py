@@ -5,8 +5,6 @@ repeat once the tracker shows what it received: every text contains the key of i
 is already there. A tracker's failure is returned as an outcome, and never raised.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol

@@ -5,8 +5,6 @@ from the end to fit a tracker's limit, except those that are ``needed``. Every t
 cause and one for the notification, so that both can be found if our own records are lost.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Time and value axes for charts: the mapping of data to positions, ticks at round numbers, and their SVG."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ values as a step line with the threshold, a ribbon of good, bad and unknown peri
 one point, equal values, NaN, and very many points.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from itertools import groupby

@@ -4,8 +4,6 @@ A system with a periodic cycle shows as a sawtooth. The longest range of offsets
 above the limit is shaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final

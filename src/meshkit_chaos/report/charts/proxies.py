@@ -1,7 +1,5 @@
 """The plot of the requests that a proxy received over time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The plots of a request load over time: its failed requests, and its latency."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from itertools import groupby

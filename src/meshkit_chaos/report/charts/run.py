@@ -1,7 +1,5 @@
 """The charts of one run on a shared time axis: its timeline, its indicators and the host's load, with their zoom ranges."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 

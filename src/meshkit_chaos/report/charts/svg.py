@@ -4,8 +4,6 @@ Horizontal positions are in percent and vertical ones in pixels, so one chart fi
 its text. Colours and strokes come from CSS classes, and there are no inline styles.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from markupsafe import Markup, escape

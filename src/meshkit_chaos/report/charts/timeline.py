@@ -1,7 +1,5 @@
 """SVG charts of a run's phases and faults over time, and of an objective's measured times against its limit."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

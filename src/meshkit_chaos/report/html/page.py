@@ -4,8 +4,6 @@ The page loads no external resources. Its styles and script are inline, and are 
 that forbids everything else. The template engine escapes all text, and an undefined name in a template is an error.
 """
 
-from __future__ import annotations
-
 import base64
 import functools
 import hashlib

@@ -1,7 +1,5 @@
 """The view models of the HTML report, with every text and chart prepared so that the template needs no logic."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Final
 

@@ -5,8 +5,6 @@ Given an environment, this module returns the same environment with the binaries
 come from the repository are unchanged. An environment that no commit could affect is rejected.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re
@@ -356,7 +354,7 @@ class BuildCache:
         """Load a build record, or return None to force a rebuild if it is damaged, outdated or incomplete."""
         try:
             record = decode(path.read_bytes(), CommitBuild)
-        except (msgspec.MsgspecError, ValueError):
+        except msgspec.MsgspecError, ValueError:
             return None
         is_current = all(borrowed_digest(Path(self.recipe.files_root, path)) == then for path, then in record.borrowed.items())
         is_stored = all((self._binaries / digest).exists() for digest in record.digests.values())

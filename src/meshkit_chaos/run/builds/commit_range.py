@@ -4,14 +4,12 @@ A commit is identified by its position: the oldest commit is 0, and parents come
 set of commits is an integer with one bit for each position, because a search intersects thousands of sets for every run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
-CommitSet: TypeAlias = int
+type CommitSet = int
 OLDEST: Final = 0
 
 

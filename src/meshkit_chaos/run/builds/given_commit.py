@@ -1,7 +1,5 @@
 """Runs scenarios in a checkout of a given commit, whatever is checked out. The gate plans what to run there."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """Finds and builds the release from which an upgrade starts."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Build the binaries of an environment, and pin the environment to the digests that a build produced."""
 
-from __future__ import annotations
-
 import importlib.metadata
 import os
 import signal

@@ -4,8 +4,6 @@ The user's checkout, index and branches are never modified, and no hooks run. An
 UsageError. Any other git failure raises CannotRun with git's own message.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@
 the content of a script or a program.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 It waits for the end of its standard input, which also arrives after the parent is killed with ``kill -9``.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

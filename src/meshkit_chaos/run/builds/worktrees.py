@@ -4,8 +4,6 @@ The worktrees are outside the user's checkout, because build tools search parent
 removes them if the command dies. If that process also dies, the next command for the same results directory removes them.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """The scenarios of a calibration. Each takes all members down once, observed by all indicators of a file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, Literal
 

@@ -5,8 +5,6 @@ because a frozen member's series simply disappears. It counts only if the indica
 unknown because of the runner or the metrics server is no evidence about the indicator, and is left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final

@@ -1,7 +1,5 @@
 """The result of a calibration, which is printed as JSON or as a table of indicators by outage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, Literal
 

@@ -4,8 +4,6 @@ The runs are recorded below ``runs/``, where ``recover`` finds them. No invocati
 the folder and a calibration can never count as a scenario's result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass

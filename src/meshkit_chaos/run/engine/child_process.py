@@ -5,8 +5,6 @@ run survives that: it waits for the rollback, and can then start the next run. I
 a blocked terminal does not stall a run.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import math

@@ -4,8 +4,6 @@ An indicator is evaluated on the event loop only while that is known to be quick
 worker thread. Guard rails have their own thread, so that no other query can hold them up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -4,8 +4,6 @@ The engine contains no rules about chaos experiments. An exception in a task bec
 rollback always runs. Reverts, verification and teardown are never cancelled.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from functools import partial

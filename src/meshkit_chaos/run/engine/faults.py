@@ -3,8 +3,6 @@
 Each operation records its intent, acts, and records its outcome in the journal. The state machine makes all decisions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Tracks overlapping injections: the evidence of their effects, and lever calls that another fault defers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter
@@ -105,7 +103,7 @@ class ActiveInjections:
         try:
             async with asyncio.timeout(min(within_s * _SHARE_OF_LIMIT, _LIFT_TIMEOUT_S if blind else within_s)):
                 await self._environment.pull(call)
-        except (EnvironmentProblem, TimeoutError):
+        except EnvironmentProblem, TimeoutError:
             if not self._may_be_blocked(call):  # the other fault was reverted meanwhile, so nothing would repeat the call
                 raise
             self._deferred[call] = None

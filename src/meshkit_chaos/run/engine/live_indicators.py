@@ -3,8 +3,6 @@
 It feeds guard rails, conditions, prerequisites, the steady-state check and the verification of the rollback.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Sequence

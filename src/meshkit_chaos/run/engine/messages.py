@@ -1,7 +1,5 @@
 """The commands that the state machine sends to the engine, and its inputs other than journal events."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from meshkit_chaos.verdict.journal import events as ev

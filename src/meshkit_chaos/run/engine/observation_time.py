@@ -3,8 +3,6 @@
 Injection and revert times are given by plan node. All times are monotonic ns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

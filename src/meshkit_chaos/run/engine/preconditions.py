@@ -3,8 +3,6 @@
 The results go to the state machine, and the journal records for each indicator whether it held.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass

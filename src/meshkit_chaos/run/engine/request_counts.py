@@ -1,7 +1,5 @@
 """Records the counters of an environment's proxies during a run."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

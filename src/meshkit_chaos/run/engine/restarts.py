@@ -1,7 +1,5 @@
 """Detects when restarted members come up, and why they fail to."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping

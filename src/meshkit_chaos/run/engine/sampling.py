@@ -3,8 +3,6 @@
 A block that cannot be written is reported to the owner of the journal. Any other error ends the run.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Executes one run from its first event to its last, by wiring together journal, watchdog, signals and engine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -11,8 +11,6 @@ It contains every rule about timing, guard rails, abort and rollback, and uses n
 * The settle phase lasts until every objective has been observed for as long as its estimator needs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Final, Literal

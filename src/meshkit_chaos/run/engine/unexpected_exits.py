@@ -4,8 +4,6 @@ Observations are compared with the fingerprint from before the faults, and each 
 that died and came back between two observations has a new identity, which also counts as a death.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from meshkit_chaos.faults import MemberState

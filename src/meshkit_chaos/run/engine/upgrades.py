@@ -1,7 +1,5 @@
 """Checks the members during an upgrade: their versions, their readiness, and the system after its first version is restored."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping

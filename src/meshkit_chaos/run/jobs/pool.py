@@ -1,7 +1,5 @@
 """Decides when each run may start: how many run at once, and which need the machine to themselves."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

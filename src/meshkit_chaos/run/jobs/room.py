@@ -1,7 +1,5 @@
 """Decides from the measured load whether this machine has room for another run, for ``--jobs auto``."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path, PurePosixPath

@@ -4,8 +4,6 @@ Every run has its own process, so the command only has to wait for several at on
 which is unsafe while another thread holds a lock, and only the main thread receives signals.
 """
 
-from __future__ import annotations
-
 import contextvars
 import select
 from collections.abc import Callable, Iterable

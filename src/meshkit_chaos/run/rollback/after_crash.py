@@ -4,8 +4,6 @@ Only a record of this user, this boot and a registered environment is acted on. 
 command that starts a member is read from the environment's directory, never from the journal.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from contextlib import AbstractContextManager
@@ -295,7 +293,7 @@ def touched_nothing(run_folder: Path) -> bool:
         if not any(run_folder.iterdir()):
             return True
         record = read_events(run_folder)
-    except (OSError, JournalDamaged):
+    except OSError, JournalDamaged:
         return False
     return is_cleaned_up(record) if record.entries else not record.damage
 

@@ -1,7 +1,5 @@
 """Detects containers and processes that keep crashing after a rollback, which a single observation can miss."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """Gets back the credentials that a record masks, for commands that act on a recorded run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

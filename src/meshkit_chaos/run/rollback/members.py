@@ -4,8 +4,6 @@ A lever's report of success is not trusted. Any member that differs from its fin
 successful revert or no fault targeted it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Keeps the watchdog from undoing what the owner of a system does, such as stopping it for a repair."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from msgspec import UNSET

@@ -1,7 +1,5 @@
 """Roll back what crashed runs left behind, using whatever remains: the journal, the registration, or only the environment."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -4,8 +4,6 @@ No lease is held between attempts, so that ``recover`` can run first. Progress i
 which ``env status`` shows.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
@@ -168,7 +166,7 @@ class WatchdogRollback:
         """
         try:
             result = await self._undo_when_unlocked(options)
-        except (BlockingIOError, EnvironmentBusy):
+        except BlockingIOError, EnvironmentBusy:
             return False  # another process is undoing, or the runner started its next run: retry later
         except ChaosError as error:
             _log(f"{error.message} {error.hint}".strip())

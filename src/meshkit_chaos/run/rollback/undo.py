@@ -3,8 +3,6 @@
 Problems, including lever errors, are returned as messages and not raised.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Moves the upgraded members of a persistent environment back to their first version."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Collection, Mapping, Sequence

@@ -5,8 +5,6 @@ deadlines from the journal. If one passes, the runner is considered hung, and is
 after a long time without heartbeats, because there may be no deadline between faults.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """The runner's side of the watchdog: starts the process, sends it heartbeats, and detects its death."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

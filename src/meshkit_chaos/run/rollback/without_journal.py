@@ -3,8 +3,6 @@
 The original state of the members is unknown, so they are only required to be running and ready.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

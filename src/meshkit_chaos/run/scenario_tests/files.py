@@ -1,7 +1,5 @@
 """Load a scenario test file, and run its tests in virtual time or against recorded runs."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Iterator

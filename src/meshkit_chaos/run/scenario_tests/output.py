@@ -4,8 +4,6 @@ The reports also list the key objectives that no test makes fail. Case names con
 over time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ Candidate simulated behaviours (``world``) are run against the scenario, and a t
 expected result. If no candidate fits, that test is omitted.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A test runs in virtual time against its simulated behaviour (``world``), or eval
 are simulated, so nothing starts outside this process. The record is written below the given directory.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

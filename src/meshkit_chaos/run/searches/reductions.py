@@ -4,8 +4,6 @@ The reduced scenarios are not validated. Removing a step may leave a reference t
 the loader before running it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reduce the scenario of a failed run on a real environment, and record every attempt."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass

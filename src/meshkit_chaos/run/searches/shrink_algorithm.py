@@ -9,8 +9,6 @@ The search removes steps by delta debugging (A. Zeller, R. Hildebrandt, *Simplif
 always lead to the same steps, which allows an interrupted search to be resumed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise

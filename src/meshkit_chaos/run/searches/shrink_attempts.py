@@ -5,8 +5,6 @@ objective failed in the original way. A run without a verdict is repeated, to ke
 usual, and can be evaluated, reported and recovered. A resumed search replays the earlier outcomes in order, without their runs.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 from dataclasses import replace
@@ -89,7 +87,7 @@ def read_shrink_log(folder: Path) -> tuple[ShrinkStarted, tuple[AttemptEnded, ..
     for raw in path.read_bytes().splitlines() if path.is_file() else ():
         try:
             lines.append(convert(msgspec.json.decode(raw), ShrinkLogLine))
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             break
     if not lines or not isinstance(lines[0], ShrinkStarted):
         raise JournalDamaged(f"{folder} contains no search to resume", hint="pass the directory that you used as --out")

@@ -1,7 +1,5 @@
 """Run one scenario at many injection offsets to find the offset with the longest recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path

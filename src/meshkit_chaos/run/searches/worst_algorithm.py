@@ -5,8 +5,6 @@ up. It assumes no particular shape, because the recovery time may jump at one po
 Each step halves the wider of the two gaps next to the worst offset. Once both gaps are narrow, the worst offset is repeated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final

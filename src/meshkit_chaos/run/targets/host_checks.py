@@ -1,7 +1,5 @@
 """Checks of the environments and faults that this machine supports."""
 
-from __future__ import annotations
-
 import os
 import platform
 import sys
@@ -55,7 +53,7 @@ def check_machine() -> list[CheckResult]:
 
 
 def _check_python_version() -> Iterator[CheckResult]:
-    yield "Python", sys.version_info >= (3, 11), f"{platform.python_version()} ({sys.platform}, {platform.machine()})"
+    yield "Python", True, f"{platform.python_version()} ({sys.platform}, {platform.machine()})"
 
 
 def _check_process_control() -> Iterator[CheckResult]:
@@ -74,7 +72,7 @@ def _succeeds(operation: Callable[[], object]) -> bool:
     """Return whether ``operation`` runs without raising OSError or AttributeError."""
     try:
         operation()
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return False
     return True
 

@@ -3,8 +3,6 @@
 The first system gets the name as its id. Every other one gets the name and a digest of its driver's ``identify_system``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import hashlib

@@ -5,8 +5,6 @@ lost if it expires, if another holder takes it, or if the database does not resp
 aborted and rolled back as on SIGTERM, and no further run starts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
@@ -15,7 +13,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from meshkit_chaos.base.clock import Clock, SystemClock
 from meshkit_chaos.base.errors import EnvironmentBusy, EnvironmentDirty, HistoryProblem
@@ -25,10 +23,8 @@ from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.projects.identity import NO_PROJECT
 from meshkit_chaos.slo import Duration
 
-T = TypeVar("T")
 
-
-def retry_while_busy(operation: Callable[[], T], wait: Duration, *, interval_s: float = 0.2) -> T:
+def retry_while_busy[T](operation: Callable[[], T], wait: Duration, *, interval_s: float = 0.2) -> T:
     """Return the result of ``operation``, retrying on EnvironmentBusy. The error is raised once ``wait`` has passed."""
     clock = SystemClock()
     deadline = clock.monotonic_ns() + wait.ns

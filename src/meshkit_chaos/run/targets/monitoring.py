@@ -1,7 +1,5 @@
 """Connect an environment to the external Prometheus server that scrapes it, and to Grafana for fault annotations."""
 
-from __future__ import annotations
-
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol, cast, runtime_checkable

@@ -1,7 +1,5 @@
 """Open the environment that a request names, hold its lease, and check what the operator allows there."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -47,7 +45,7 @@ def open_run_target(
         try:
             require_same_variables(environment, run_target.description, variables)
             return run_target, load_scenarios_for(file, run_target.description, is_selected)
-        except (DocumentError, UsageError):
+        except DocumentError, UsageError:
             run_target.close()
             raise
     scenarios, description, _ = load_scenarios_and_environment(file, Path(environment) if environment else None, is_selected)

@@ -1,7 +1,5 @@
 """The run targets that deploy or simulate an environment for each run, and the wiring that all run targets share."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -3,8 +3,6 @@
 Only one invocation holds the environment at a time. A dirty environment is rejected, and each run's faults are rolled back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -195,7 +193,7 @@ class PersistentRunTarget:
         )
         try:
             runner.run(run_once(request, clock))
-        except (JournalUnwritable, CannotRun):  # the run never started, so there is nothing to roll back
+        except JournalUnwritable, CannotRun:  # the run never started, so there is nothing to roll back
             mark_recovered(self._folder)
             raise
         except BaseException:

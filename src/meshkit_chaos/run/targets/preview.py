@@ -1,7 +1,5 @@
 """The scenarios, the environment and the tested files, for commands that plan but do not run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 An environment or member that cannot be read or observed does not hide the status of the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Determines whether the system that a run tests comes from the commit in its label. The gate credits a pass only then."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Start and stop persistent environments, which outlive a run."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil
@@ -58,7 +56,7 @@ def deploy_persistent(
         try:
             save_origin(folder, description, built)
             members = asyncio.run(_deploy_or_tear_down(environment))
-        except (ChaosError, OSError):
+        except ChaosError, OSError:
             if not asyncio.run(_has_running_member(folder)):
                 shutil.rmtree(folder)  # the environment never came up
             raise
@@ -101,7 +99,7 @@ async def _deploy_or_tear_down(environment: StandingEnvironment) -> dict[str, in
         loop.add_signal_handler(number, task.cancel)
     try:
         return {member.name: member.pid for member in await environment.deploy()}
-    except (ChaosError, OSError):
+    except ChaosError, OSError:
         await environment.teardown()
         raise
     except asyncio.CancelledError:

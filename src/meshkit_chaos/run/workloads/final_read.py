@@ -3,8 +3,6 @@
 One member's answer is not enough: a deposed primary can serve its own data for seconds after the fault has ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Mapping, Sequence, Set

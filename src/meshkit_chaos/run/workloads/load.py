@@ -3,8 +3,6 @@
 The load shares the runner's event loop, so every request also records how much of its latency the runner can have caused.
 """
 
-from __future__ import annotations
-
 import asyncio
 import resource
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The choice of the operations that a workload's clients send. Pure."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ An invocation is recorded before its request is sent, and a completion after its
 event loop, so the order of the records is the real order, however late the runner is.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import zlib

@@ -1,7 +1,5 @@
 """Reads an alert from a Prometheus rule file or a ``PrometheusRule`` resource, with the recording rules that it uses."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import lru_cache

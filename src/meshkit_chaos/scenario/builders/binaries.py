@@ -3,8 +3,6 @@
 Lint rejects a command that could run something other than the verified native binary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import UNSET

@@ -1,7 +1,5 @@
 """Build and lint the parts of an environment file that all kinds share, including ``upgrade``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from msgspec import UNSET

@@ -1,7 +1,5 @@
 """Validation of a fault step's parameters against the fault catalogue, which also supplies their defaults."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

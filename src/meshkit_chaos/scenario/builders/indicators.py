@@ -1,7 +1,5 @@
 """Building and linting of the indicators (SLIs) of a scenario file."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Mapping

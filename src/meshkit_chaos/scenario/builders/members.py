@@ -1,7 +1,5 @@
 """Build and lint an environment's members, and the ``membership`` settings by which they leave and join."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

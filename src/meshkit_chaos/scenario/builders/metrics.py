@@ -4,8 +4,6 @@ Lint rejects credentials in a URL (they would be recorded), a tenant for a serve
 without its key.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Build and lint the ``proxies`` of an environment file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec import UNSET, structs

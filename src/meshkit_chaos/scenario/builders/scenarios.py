@@ -3,8 +3,6 @@
 Only invalid faults and fault parameters are reported here. The lint rules check everything else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 

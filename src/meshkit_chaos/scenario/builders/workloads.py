@@ -1,7 +1,5 @@
 """Building and linting of the workloads of a scenario file."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Final

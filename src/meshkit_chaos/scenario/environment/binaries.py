@@ -1,7 +1,5 @@
 """Finds where the programs of an environment use its ``binaries``."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ Lines in the merged tree are numbered as if the files followed each other at fix
 therefore see one ordinary file, and ``MergedEnvironment.locate`` maps their problems back.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 from collections.abc import Callable, Iterable

@@ -9,9 +9,7 @@ Secrets are only references here. Their values are read when they are used, and 
 record.
 """
 
-from __future__ import annotations
-
-from typing import Any, Literal, TypeVar, cast
+from typing import Any, Literal, cast
 
 from msgspec import UNSET, Struct, UnsetType
 
@@ -26,7 +24,6 @@ from meshkit_chaos.scenario.environment.settings import (
 from meshkit_chaos.slo import Check, Duration
 from meshkit_chaos.slo.json_codec import convert
 
-Settings = TypeVar("Settings", bound=Struct)
 NetworkBackend = Literal["auto", "userspace", "netem"]
 ClockScope = Literal["", "wall", "all"]
 """Which of a member's clocks a fault can change: none, the wall clock, or the wall and monotonic clocks."""
@@ -351,7 +348,7 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     redact: dict[str, bool] | UnsetType = UNSET
     proxies: dict[str, ProxySettings] | UnsetType = UNSET
 
-    def settings_as(self, settings_type: type[Settings]) -> Settings:
+    def settings_as[Settings: Struct](self, settings_type: type[Settings]) -> Settings:
         """Return the ``settings`` that are specific to this kind of environment, converted from plain data to a struct."""
         return cast(Settings, convert(self.settings, settings_type))
 

@@ -3,8 +3,6 @@
 They never contain a secret's value. ``SecretRef`` names its source, which is read when a connection is made.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from msgspec import Struct, field

@@ -1,7 +1,5 @@
 """The target labels of an environment's members, as a Prometheus scrape configuration would define them."""
 
-from __future__ import annotations
-
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.slo.promql.target_labels import ScrapeConfig
 

@@ -3,8 +3,6 @@
 Other code uses this interface, and never compares the kind's name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The registry of environment kinds by name. A kind's modules are imported on first use."""
 
-from __future__ import annotations
-
 from functools import cache
 from importlib import import_module
 from types import ModuleType

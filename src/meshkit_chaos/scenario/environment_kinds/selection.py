@@ -1,7 +1,5 @@
 """Selection of the schema for an environment file, based on its ``kind`` key."""
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from meshkit_chaos.base.errors import PluginError

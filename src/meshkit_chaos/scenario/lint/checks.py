@@ -1,7 +1,5 @@
 """Lint rules for HTTP, TCP and command checks: valid addresses and known templates."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -3,8 +3,6 @@
 An unknown name is an error. An unknown value is only a warning, because it may appear later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

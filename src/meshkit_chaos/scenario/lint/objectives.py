@@ -1,7 +1,5 @@
 """Lint rules for objectives (SLOs): each must be measurable, and able to both pass and fail."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

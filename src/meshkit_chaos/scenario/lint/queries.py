@@ -1,7 +1,5 @@
 """Static analysis of PromQL queries: whether they parse, which probes they read, and matchers that can never match."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

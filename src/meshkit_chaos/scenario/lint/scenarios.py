@@ -3,8 +3,6 @@
 Lint checks that valid scenarios make sense, together and in their environment. It executes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import dropwhile, islice
 from typing import Final, assert_never

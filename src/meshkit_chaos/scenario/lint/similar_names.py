@@ -3,8 +3,6 @@
 Names are compared within a scenario file, and between it and files that select scenarios by these names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 

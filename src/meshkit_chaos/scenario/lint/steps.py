@@ -1,7 +1,5 @@
 """Lint rules for a scenario's steps, including ramps, repetitions and rolling faults."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The template names that are valid for every member of an environment."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from meshkit_chaos.scenario.environment.model import ClientDescription, DependencyDescription, EnvironmentDescription

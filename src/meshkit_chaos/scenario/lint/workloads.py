@@ -1,7 +1,5 @@
 """Lint how scenarios use workloads, and report risks that the environment has not accepted."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 Each cluster has an environment, a runner and secrets. The file contains the names of secrets, never their values.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """Change top-level keys in the text of a project file, and keep its other lines and its comments."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Parse and lint the project file."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from datetime import UTC, datetime

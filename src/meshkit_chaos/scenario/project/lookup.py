@@ -1,7 +1,5 @@
 """Find the project file from a directory, in the working tree or at a trusted git ref."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

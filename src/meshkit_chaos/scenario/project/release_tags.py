@@ -1,7 +1,5 @@
 """Lists the releases that precede a commit, from git tags."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """The settings of a project, and the rules for the values that end up in pipeline files."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final, Literal

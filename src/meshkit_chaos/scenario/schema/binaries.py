@@ -1,7 +1,5 @@
 """The YAML schema of an environment's ``binaries``: the path, build command and requirements of each executable."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Any, Final
 

@@ -1,7 +1,5 @@
 """The YAML schema of an ``http``, ``tcp`` or ``command`` check, as used in scenario and environment files."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Any, ClassVar, Final
 

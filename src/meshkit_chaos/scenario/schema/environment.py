@@ -1,10 +1,8 @@
 """The YAML keys that all kinds of environment share, including custom actions and ``upgrade``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 from pydantic import Discriminator, Field, Tag, model_validator
 from pydantic_core import PydanticCustomError
@@ -302,11 +300,8 @@ class EnvironmentText(StrictModel):
     )
 
 
-KindText = TypeVar("KindText", bound=EnvironmentText)
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KindFileFormat(Generic[KindText]):
+class KindFileFormat[KindText: EnvironmentText]:
     """The schema, builder and linter for the environment files of one kind.
 
     ``summary`` describes the kind in the reference. ``build`` completes the description that all kinds share, which has no

@@ -1,7 +1,5 @@
 """The YAML schema and lint rule for a simulated leader lease: ``{for: 8s, renewed: 5s, in: store}``."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import AfterValidator, ValidationInfo

@@ -1,7 +1,5 @@
 """The YAML schema of the requests that list, add, remove and drain members."""
 
-from __future__ import annotations
-
 from meshkit_chaos.scenario.environment.model import DrainSettings, MembershipCall, MembershipDescription, MembershipList
 from meshkit_chaos.scenario.schema.checks import CheckText
 from meshkit_chaos.scenario.yaml.bindings import build_value

@@ -1,7 +1,5 @@
 """The YAML schema of an environment's ``metrics`` key: direct scraping, a Prometheus server, or Grafana."""
 
-from __future__ import annotations
-
 from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field, model_validator

@@ -1,7 +1,5 @@
 """The YAML schema of a scenario's ``objectives`` (SLOs) and ``invariants``."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 from msgspec import UNSET

@@ -1,7 +1,5 @@
 """The YAML schema of the keys that members, clients and dependencies share: ports, files, user and readiness."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from pydantic import Field, PlainValidator

@@ -1,7 +1,5 @@
 """The YAML schema of an environment file's ``proxies``."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from pydantic import Field

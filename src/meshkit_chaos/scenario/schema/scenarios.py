@@ -4,8 +4,6 @@ The models mirror the file, apply no defaults and reject unknown keys. Their des
 the reference.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, ClassVar, Literal
 
 from pydantic import BeforeValidator, Field, Tag

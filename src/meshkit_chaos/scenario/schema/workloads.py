@@ -1,7 +1,5 @@
 """The YAML schema of a scenario file's ``workloads``."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

@@ -3,8 +3,6 @@
 An invalid series definition is reported at its location and skipped.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final

@@ -4,8 +4,6 @@ It takes a file's bytes and the path to show in messages, and returns the frozen
 the files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 

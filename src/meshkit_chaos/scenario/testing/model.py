@@ -4,8 +4,6 @@ Times are virtual, and count from the first injection by default. Anything unspe
 leader is replaced after the election time, and a restarted member rejoins.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 The models mirror the file and reject unknown keys. Their descriptions are the source of the JSON Schema and the reference.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Annotated, Any, Literal
 

@@ -5,11 +5,9 @@ match. ``build_value(Nightly, text, cron=text.cron)`` then returns a ``Nightly``
 from the field's default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from msgspec import NODEFAULT, Struct, structs
 
@@ -18,9 +16,6 @@ from meshkit_chaos.slo import Duration, Ratio
 if TYPE_CHECKING:  # a watchdog reads values, and no grammar
     from meshkit_chaos.scenario.yaml.strict_model import StrictModel
 
-Fields = ParamSpec("Fields")
-Value = TypeVar("Value")
-Item = TypeVar("Item")
 _HOUR_NS: Final = 3600 * 10**9
 _EMPTY_DEFAULTS: Final[tuple[object, ...]] = (None, "", (), {}, Duration(0))
 
@@ -42,14 +37,17 @@ class FieldBinding:
         schema.update(self._shown)
 
 
-def build_value(kind: Callable[Fields, Value], text: StrictModel, /, *args: Fields.args, **explicit: Fields.kwargs) -> Value:
+def build_value[**Fields, Value](
+    kind: Callable[Fields, Value], text: StrictModel, /, *args: Fields.args, **explicit: Fields.kwargs
+) -> Value:
     """Build a struct of the type ``kind`` from ``text``, a validated YAML mapping.
 
     Each field comes from an explicit argument, or else from the YAML key that is bound to it, or else from its default.
     """
     bound = {field: found for key, field in _bound_keys(type(text), kind) if (found := getattr(text, key)) is not None}
     fields: dict[str, Any] = {name: tuple(found) if isinstance(found, list) else found for name, found in bound.items()}
-    return kind(*args, **fields | explicit)
+    fields.update(explicit)
+    return kind(*args, **fields)
 
 
 @cache
@@ -59,12 +57,12 @@ def _bound_keys(model: type[StrictModel], kind: object) -> tuple[tuple[str, str]
     return tuple((key, binding.name) for key, binding in bound if isinstance(binding, FieldBinding) and binding.kind is kind)
 
 
-def as_list_field(field: tuple[Item, ...]) -> list[Item]:
+def as_list_field[Item](field: tuple[Item, ...]) -> list[Item]:
     """Cast a struct's tuple field to a list for the type checker, so that a YAML key that holds a list can fill it."""
     return cast(list[Item], field)
 
 
-def field_default(field: Value) -> Value:
+def field_default[Value](field: Value) -> Value:
     """Return the default of a struct field, as in ``field_default(Nightly.grace)``."""
     descriptor: Any = field  # accessed on the class, a field is a descriptor that knows its owner and name
     return cast(Value, _struct_defaults(descriptor.__objclass__)[descriptor.__name__])

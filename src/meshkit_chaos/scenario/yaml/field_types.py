@@ -4,13 +4,11 @@ Each type parses a raw YAML value, or rejects it with the value, the expected fo
 (draft 7), whose title is the type's name in the reference.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Annotated, Any, Final, TypeVar, overload
+from typing import Annotated, Any, Final, overload
 
 from pydantic import Discriminator, Field, PlainValidator, WithJsonSchema
 from pydantic_core import PydanticCustomError
@@ -28,12 +26,9 @@ TAG_PREFIX: Final = "\0"
 TYPE_TITLE_KEY: Final = "x-kind"
 """The schema key for a value's type name, kept apart from generated titles, which only repeat key names."""
 
-Parsed = TypeVar("Parsed", Band, Duration, Ratio, int)
-FieldType = TypeVar("FieldType")
-
 
 @overload
-def optional_key(
+def optional_key[FieldType](
     description: str, fills: FieldType, *, default: object = ..., examples: list[Any] | None = ..., alias: str | None = ...
 ) -> FieldType | None: ...
 @overload
@@ -99,7 +94,7 @@ def validate_with(parse: Callable[[Any], object]) -> PlainValidator:
     return PlainValidator(validate)
 
 
-def _quantity_validator(
+def _quantity_validator[Parsed: (Band, Duration, Ratio, int)](
     parse: Callable[[str], Parsed], expected: str, example: Callable[[int | float], str]
 ) -> Callable[[Any], Parsed]:
     """Return a pydantic validator that parses a YAML quantity, such as a duration or a size, with ``parse``.

@@ -4,8 +4,6 @@ New entries follow the style of their neighbours: indented, or in brackets. Valu
 as the old content plus the new entries.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The type of a lint rule, and the rules for files other than scenario and environment files."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -5,8 +5,6 @@ keys without a value, multiple documents, and unbounded alias expansion. It uses
 constructs arbitrary objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import lru_cache

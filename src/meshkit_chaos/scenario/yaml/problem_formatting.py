@@ -1,7 +1,5 @@
 """Formatting of lint problems, for a terminal (with the source line and a caret) and as GitHub annotations."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Final

@@ -3,8 +3,6 @@
 Lint rules identify a location by a path of keys and list indices. This module converts the path to a line and column.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final

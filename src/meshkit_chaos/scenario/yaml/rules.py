@@ -3,8 +3,6 @@
 The CLI and the documentation print this table, and the tests contain a file that violates each rule.
 """
 
-from __future__ import annotations
-
 from types import MappingProxyType
 from typing import Final
 

@@ -4,8 +4,6 @@
 bits are rejected.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

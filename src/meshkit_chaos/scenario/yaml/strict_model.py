@@ -1,7 +1,5 @@
 """The base class of the pydantic models that validate YAML mappings."""
 
-from __future__ import annotations
-
 from pydantic import BaseModel, ConfigDict
 
 

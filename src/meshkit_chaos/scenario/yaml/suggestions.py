@@ -1,7 +1,5 @@
 """Fuzzy matching of an unknown name against known names, for "did you mean" hints."""
 
-from __future__ import annotations
-
 import difflib
 from typing import Any
 

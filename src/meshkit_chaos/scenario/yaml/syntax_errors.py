@@ -4,8 +4,6 @@ The parser often stops a line after the mistake, and describes its own state. Co
 white space, a pasted Markdown fence, and special characters without quotes.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 import unicodedata

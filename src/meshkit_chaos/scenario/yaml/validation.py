@@ -1,10 +1,8 @@
 """Schema validation of a parsed YAML file, and the result type that all file loaders return."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from pydantic_core import ValidationError
 
@@ -13,12 +11,9 @@ from meshkit_chaos.scenario.yaml.parser import ParsedYaml, YamlNode
 from meshkit_chaos.scenario.yaml.strict_model import StrictModel
 from meshkit_chaos.scenario.yaml.validation_errors import to_problems, validation_errors
 
-Value = TypeVar("Value")
-Model = TypeVar("Model", bound=StrictModel)
-
 
 @dataclass(frozen=True, slots=True)
-class LoadResult(Generic[Value]):
+class LoadResult[Value]:
     """The result of loading a file: its value, and its problems sorted by position.
 
     ``value`` is None if and only if one of the problems is an error.
@@ -32,7 +27,7 @@ class LoadResult(Generic[Value]):
         return tuple(problem for problem in self.problems if problem.severity == "error")
 
 
-def make_load_result(value: Value | None, problems: Iterable[Problem]) -> LoadResult[Value]:
+def make_load_result[Value](value: Value | None, problems: Iterable[Problem]) -> LoadResult[Value]:
     """Return a load result with sorted, deduplicated problems. The value is dropped if there is an error."""
     ordered = sorted(set(problems), key=lambda problem: (problem.line, problem.column, problem.rule, problem.message))
     has_errors = any(problem.severity == "error" for problem in ordered)
@@ -45,7 +40,9 @@ def merge_with_yaml_problems(parsed: ParsedYaml, problems: Iterable[Problem]) ->
     return (*parsed.problems, *(problem for problem in problems if (problem.line, problem.column) not in reported))
 
 
-def validate_against_model(model: type[Model], data: Any, *, root: YamlNode, path: str) -> tuple[Model | None, list[Problem]]:
+def validate_against_model[Model: StrictModel](
+    model: type[Model], data: Any, *, root: YamlNode, path: str
+) -> tuple[Model | None, list[Problem]]:
     """Validate parsed YAML against a model, and return either the model instance or all problems."""
     try:
         return model.model_validate(data), []

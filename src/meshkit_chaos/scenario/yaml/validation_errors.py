@@ -3,8 +3,6 @@
 Hints suggest the closest valid name for a misspelt key or value.
 """
 
-from __future__ import annotations
-
 import re
 import types
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -192,7 +190,7 @@ def _mapping_at(data: Any, place: KeyPath) -> Mapping[str, Any]:
             continue  # a single mapping in place of a list
         try:
             data = data[part]
-        except (KeyError, IndexError, TypeError):
+        except KeyError, IndexError, TypeError:
             return {}
     return data if isinstance(data, dict) else {}
 

@@ -3,8 +3,6 @@
 The library edn-format is not used, because it is several times slower, reports no positions and cannot read a stream.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """Read a user's history file: maps in EDN or JSON, one after another or inside one vector, list or array."""
 
-from __future__ import annotations
-
 import re
 from array import array
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The events of a history in Jepsen's shape, and the operations that they form. A run records them as JSON lines."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

@@ -10,8 +10,6 @@ operations that have taken effect, and the register's value. Four rules remove c
 * A value that is written only once is not overwritten until all of its readers have seen it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass

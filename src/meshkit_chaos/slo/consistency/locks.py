@@ -3,8 +3,6 @@
 Clients either ``acquire`` and ``release`` the lock, or ``claim`` that they hold it now, as a leader does in its status page.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

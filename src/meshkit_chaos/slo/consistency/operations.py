@@ -1,7 +1,5 @@
 """The operations that clients sent to a system, and the result of checking their history."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Hashable, Iterable

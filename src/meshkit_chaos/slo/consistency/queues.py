@@ -1,7 +1,5 @@
 """The ``queue`` model: every acknowledged message must be delivered exactly once, in the order in which it was sent."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Sequence
 from itertools import chain, pairwise
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The ``register`` model: reads, writes and compare-and-sets must be linearizable."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from itertools import islice

@@ -1,7 +1,5 @@
 """The consistency models, and the check of a whole history against one of them."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -159,10 +157,12 @@ def check_history(
         anomalies=anomalies,
         doubt=doubt,
         processes=len({one.process for one in operations}),
-        emptied=any(map(_is_emptied, by_key.values(), results)),
-        oldest_lost=any(map(_lost_oldest, by_key.values(), results)),
-        newest_lost=any(map(_lost_newest, by_key.values(), results)),
-        recurring_loss=max(filter(None, map(_find_recurring_loss, by_key.values(), results)), key=_start, default=None),
+        emptied=any(map(_is_emptied, by_key.values(), results, strict=True)),
+        oldest_lost=any(map(_lost_oldest, by_key.values(), results, strict=True)),
+        newest_lost=any(map(_lost_newest, by_key.values(), results, strict=True)),
+        recurring_loss=max(
+            filter(None, map(_find_recurring_loss, by_key.values(), results, strict=True)), key=_start, default=None
+        ),
         last_write_ns=next((one.start_ns or 0 for one in reversed(operations) if _is_acknowledged_insertion(one)), 0),
         values_read=any(one.f == "read" and one.value is not None for one in operations),
     )

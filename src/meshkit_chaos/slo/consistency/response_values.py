@@ -1,7 +1,5 @@
 """Extraction of an operation's result from the bytes of a response."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

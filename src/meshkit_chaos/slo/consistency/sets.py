@@ -1,7 +1,5 @@
 """The ``set`` model, and the lost writes of a set or log whose members never agreed on its contents."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Sequence
 
 from msgspec import structs

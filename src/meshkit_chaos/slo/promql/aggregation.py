@@ -1,7 +1,5 @@
 """PromQL's aggregation operators, which reduce each group of samples to one (or a few, for topk and bottomk)."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable

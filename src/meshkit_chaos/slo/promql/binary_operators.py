@@ -3,8 +3,6 @@
 Ambiguous matching raises an EvaluationError that shows both label sets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from meshkit_chaos.slo.promql.errors import EvaluationError

@@ -3,8 +3,6 @@
 A comparison that filters out every series is a valid result. Any other empty part of a query means that nothing was measured.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 All are ``ValueError`` subclasses without a position. The caller adds the file, line and column.
 """
 
-from __future__ import annotations
-
 
 class PromQLError(ValueError):
     """The text is not a valid query. The message is one sentence that names what was found and what was expected."""

@@ -8,8 +8,6 @@ minus reject two series that end up with the same labels even at different steps
 Since version 3, so do ``label_replace`` and ``label_join``.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

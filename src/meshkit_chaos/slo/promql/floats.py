@@ -3,8 +3,6 @@
 Also compensated summation (Neumaier's variant of Kahan's), as Prometheus uses for sums, means and regressions.
 """
 
-from __future__ import annotations
-
 import math
 import operator
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """PromQL functions over instant vectors, including the date functions and ``histogram_quantile``."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict
@@ -40,7 +38,7 @@ def date_field(function: str, seconds: float) -> float:
     """Apply a date function, such as ``hour``, to a Unix time. Return NaN if it is outside the years 1 to 9999."""
     try:
         return float(_FIELDS[function](_EPOCH + timedelta(seconds=int(seconds))))
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         return math.nan
 
 

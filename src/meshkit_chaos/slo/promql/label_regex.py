@@ -1,7 +1,5 @@
 """The regular expressions of label matchers. As in Prometheus, they use RE2, are fully anchored, and match in linear time."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Operations on label sets, and the check that a result has no duplicate label sets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final

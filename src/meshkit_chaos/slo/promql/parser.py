@@ -4,8 +4,6 @@ Text that is not PromQL, or that has no instant value, raises ``PromQLError``. A
 ``UnsupportedPromQL``. Nothing is approximated.
 """
 
-from __future__ import annotations
-
 import re
 import warnings
 from collections.abc import Callable

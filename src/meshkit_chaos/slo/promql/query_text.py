@@ -4,8 +4,6 @@ Text that is too long or too deeply nested is rejected. The library recurses in 
 the process instead of raising.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -5,8 +5,6 @@ samples. Extrapolation follows Prometheus: to the ends of the range if samples l
 spacing otherwise, and never beyond the time at which a counter would have been zero.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from itertools import pairwise

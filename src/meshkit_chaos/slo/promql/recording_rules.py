@@ -1,7 +1,5 @@
 """Replace the series of recording rules in a query with the rules' expressions, because no Prometheus records them in a run."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

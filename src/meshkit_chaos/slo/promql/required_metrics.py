@@ -4,8 +4,6 @@ As in Prometheus, an aggregation skips a missing series: ``min(x)`` over two mem
 that measure presence themselves (``absent``, ``count(x)``, the right side of ``unless``) need no such check.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator
 from functools import partial

@@ -3,8 +3,6 @@
 Missing data never raises. It is returned as ``NoData`` with the reason.
 """
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

@@ -2,8 +2,6 @@
 changes.
 """
 
-from __future__ import annotations
-
 import math
 from array import array
 from bisect import bisect_left, bisect_right
@@ -11,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from itertools import chain, compress
 from operator import ne, sub
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
@@ -35,10 +33,8 @@ from meshkit_chaos.slo.promql.target_labels import AS_STORED, LabelView
 # Values such as the current leader rarely change, but they are evaluated in every round. One pass over each series finds all
 # changes.
 
-Value = TypeVar("Value")
 
-
-class ChangeCache(Generic[Value]):
+class ChangeCache[Value]:
     """A cache of the result of ``read``, which is recomputed only when a series of ``metric`` changes.
 
     ``read`` may depend only on the newest value of each series. Nothing is cached for series that are still growing.
@@ -77,8 +73,8 @@ def _change_times(series: SeriesLike, settings: EvaluationSettings) -> Iterator[
     bits = array("q", array("d", series.values).tobytes())  # as floats, 0 == -0 and NaN != NaN
     yield from (times[0], times[-1] + lifetime)
     if bits[:-1] != bits[1:]:
-        yield from compress(later, map(ne, bits, bits[1:]))
-    for index, gap in enumerate(map(sub, later, times)):
+        yield from compress(later, map(ne, bits, bits[1:], strict=False))
+    for index, gap in enumerate(map(sub, later, times, strict=False)):
         if gap > lifetime:
             yield from (times[index] + lifetime, later[index])
 

@@ -1,7 +1,5 @@
 """Static analysis of a query: its range windows, its lookback, its filters and the size of its result."""
 
-from __future__ import annotations
-
 from meshkit_chaos.slo.promql.storage import EvaluationSettings
 from meshkit_chaos.slo.promql.syntax_tree import (
     COMPARISONS,

@@ -1,7 +1,5 @@
 """The series and storage types that the evaluator reads, and the settings in which Prometheus servers differ."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping, Sequence
 from typing import Final, Literal, Protocol

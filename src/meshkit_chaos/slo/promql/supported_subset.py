@@ -1,7 +1,5 @@
 """The supported PromQL functions and aggregations, and alternatives to the unsupported ones."""
 
-from __future__ import annotations
-
 from typing import Final
 
 AGGREGATIONS: Final = frozenset(

@@ -4,8 +4,6 @@ The tree encodes precedence, so it has no parentheses. ``@``, native histograms 
 type, so they cannot reach the evaluator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Literal, assert_never

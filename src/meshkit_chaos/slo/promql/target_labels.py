@@ -5,8 +5,6 @@ Every recorded series has a ``member`` label, which Prometheus does not add, and
 when a query is evaluated, so it also applies to existing records.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from typing import Final

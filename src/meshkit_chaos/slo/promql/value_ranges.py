@@ -5,8 +5,6 @@ Only the structure of the query counts: a filter (``x == 0`` is 0 or nothing), a
 in its bad case cannot fail.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

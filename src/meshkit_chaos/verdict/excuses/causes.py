@@ -1,7 +1,5 @@
 """List the trouble in the test setup that can have cost the system time, and the periods in which members were silent."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

@@ -4,8 +4,6 @@ Each cause says when it applied, and how much time it can have cost. Each outage
 it, and the objective is evaluated again. If it still fails, the failure stands.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence

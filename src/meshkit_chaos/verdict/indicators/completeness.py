@@ -1,7 +1,5 @@
 """Checks of whether a round is complete: which members a fault made unavailable, and which data is missing."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

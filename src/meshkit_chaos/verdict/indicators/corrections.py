@@ -5,8 +5,6 @@ a gap longer than the range. ``histogram_quantile()`` returns the highest finite
 although the true value may be any amount higher. An affected query is evaluated again with corrected inputs.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from typing import Final
 

@@ -7,8 +7,6 @@ With an external server, a round has new samples for only some members. The last
 next sample, because no new sample does not mean an increase of 0.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ The record does not show which of them is the member, so a query that can read b
 target that replaces another (a pod with a new address) is not a duplicate, nor is another exporter on the same host.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Evaluation of probe rounds with missing results or uncertain durations, and the explanation of failed checks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from statistics import fmean

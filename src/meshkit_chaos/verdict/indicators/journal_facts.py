@@ -4,8 +4,6 @@ Entries can be added during a run or afterwards. The facts about a finished roun
 entries describe later times.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

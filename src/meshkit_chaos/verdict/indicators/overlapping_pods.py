@@ -1,7 +1,5 @@
 """Evaluate an indicator again with the pods that run beside a member while a Deployment replaces it."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 During a run, a pending alert is good, as in Prometheus. In the record, its samples get the state that it ended in.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

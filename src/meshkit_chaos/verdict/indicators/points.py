@@ -1,7 +1,5 @@
 """An indicator's result for one sampling round."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from meshkit_chaos.slo import Goodness

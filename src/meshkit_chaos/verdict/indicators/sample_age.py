@@ -4,8 +4,6 @@ A rule's sample has the time of its evaluation, but is computed from each member
 proves nothing about the time since that scrape, and the lower bound of a measured interval must reach back to it.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence

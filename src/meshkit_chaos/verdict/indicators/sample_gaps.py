@@ -6,8 +6,6 @@ the lowest and by the highest values that the missing samples can have had, and 
 the round is unknown.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

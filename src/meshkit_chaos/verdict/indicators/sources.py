@@ -3,8 +3,6 @@
 Each probe has its own rounds. All other series come from scrapes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final
 

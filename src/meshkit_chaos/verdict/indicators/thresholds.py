@@ -1,7 +1,5 @@
 """Assessment of a state indicator at one time: a query against its threshold, or an alert expression."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from heapq import nsmallest

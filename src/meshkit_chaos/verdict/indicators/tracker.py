@@ -6,8 +6,6 @@ the baseline. NaN (even in one series that an aggregation would skip), infinitie
 unknown too, never good. Nothing raises: a query that cannot be evaluated gives unknown points.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ A line of ``journal.jsonl`` is an ``Entry``: a consecutive ``seq`` from 0, ``t``
 intent is synced to disk before the action that it announces, and contains everything needed to undo that action.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, Literal
 
 from msgspec import UNSET, Struct, UnsetType

@@ -3,8 +3,6 @@
 This module reads no files. The environment's requirements decide whether the facts are acceptable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, Literal
 

@@ -4,8 +4,6 @@ A lock that dies with its process allows one writer at a time. A second writer (
 an incomplete last line, and records that. A failed write leaves the file unchanged and raises ``JournalUnwritable``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

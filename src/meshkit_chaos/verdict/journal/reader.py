@@ -1,7 +1,5 @@
 """Reads the whole record of a run, including its samples, from a directory that contains a journal."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import zlib

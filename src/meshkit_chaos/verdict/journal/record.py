@@ -1,12 +1,10 @@
 """The record of a completed run, and the phases, fault windows and gateway outages that it shows."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import Final, Literal, TypeVar, cast
+from typing import Final, Literal, cast
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -18,10 +16,6 @@ from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.events import GatewaySlow, ProblemNoted
 from meshkit_chaos.verdict.journal.requests import LoadRequest
 from meshkit_chaos.verdict.journal.samples import Samples
-
-E = TypeVar("E")
-T = TypeVar("T")
-
 
 CauseKind = Literal["setup", "silence", "load", "election", "overrun"]
 
@@ -65,23 +59,23 @@ class Record:
     excused: frozenset[int] = frozenset()
     _cache: dict[str, object] = field(default_factory=dict, init=False, repr=False, compare=False)
 
-    def cached(self, key: str, compute: Callable[[], T]) -> T:
+    def cached[T](self, key: str, compute: Callable[[], T]) -> T:
         """Return the value cached under ``key``, computing it on first use. It must depend only on the record and the key."""
         if key not in self._cache:
             self._cache[key] = compute()
         return cast("T", self._cache[key])
 
-    def of(self, event_type: type[E]) -> Iterator[tuple[ev.Entry, E]]:
+    def of[E](self, event_type: type[E]) -> Iterator[tuple[ev.Entry, E]]:
         """Yield (entry, event) for every journal entry whose event has the given type."""
         for entry in self.entries:
             if isinstance(entry.event, event_type):
                 yield entry, entry.event
 
-    def first(self, event_type: type[E]) -> tuple[ev.Entry, E] | None:
+    def first[E](self, event_type: type[E]) -> tuple[ev.Entry, E] | None:
         """Return the first (entry, event) with the given event type, or None."""
         return next(self.of(event_type), None)
 
-    def last(self, event_type: type[E]) -> tuple[ev.Entry, E] | None:
+    def last[E](self, event_type: type[E]) -> tuple[ev.Entry, E] | None:
         """Return the last (entry, event) with the given event type, or None."""
         found = None
         for pair in self.of(event_type):

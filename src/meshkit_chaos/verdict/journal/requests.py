@@ -1,7 +1,5 @@
 """The outcomes of a request load, and their compact form in a record: one JSON line of columns for each block."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import accumulate, pairwise
 from typing import Literal

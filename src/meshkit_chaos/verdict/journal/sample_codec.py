@@ -7,8 +7,6 @@ The JSON is ``{"schema":1,"rounds":[…],"series":[[labels, first time and diffe
 hold (NaN with its payload, the staleness marker, the infinities) is written as the 16 hex digits of its bits.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 import zlib

@@ -5,8 +5,6 @@ The samples are available as growing series (a PromQL ``Storage``), as a block o
 does not advance is rejected. The module uses no clock and no I/O.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ scrape is a ``Row`` of numbers. Readers may cache data per header, because heade
 however many labels there are.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

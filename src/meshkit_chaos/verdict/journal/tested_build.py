@@ -1,7 +1,5 @@
 """Determines the build to which a run's result is credited."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

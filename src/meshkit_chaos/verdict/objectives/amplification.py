@@ -1,7 +1,5 @@
 """Compares the rate of requests to a proxy before, during and after the faults, which reveals retry storms."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass

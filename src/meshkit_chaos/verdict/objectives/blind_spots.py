@@ -4,8 +4,6 @@ The kernel accepts connections for a paused process, so a probe that only connec
 objective is evaluated again as if those probes had failed. If that changes the result, it is inconclusive.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final

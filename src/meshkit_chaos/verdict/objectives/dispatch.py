@@ -3,8 +3,6 @@
 An objective that names an unknown indicator is inconclusive, as is everything else that cannot be determined.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import assert_never

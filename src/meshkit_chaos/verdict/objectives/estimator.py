@@ -11,8 +11,6 @@ outage is either contained or not seen. The terms follow RFC 6412 and 6413 (conv
 validation).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, groupby, pairwise

@@ -1,7 +1,5 @@
 """Withdraw a recovery that may be due to luck, to a terminating pod, or to the revert of the fault."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import dropwhile, groupby, pairwise, takewhile

@@ -4,8 +4,6 @@ The default ``tolerate`` is meant for one handover. A load balancer splits a las
 and the revert after a short hold ends any outage in time.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import structs

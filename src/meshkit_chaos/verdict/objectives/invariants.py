@@ -3,8 +3,6 @@
 A check that is wrong or times out has a ``probe_success`` of 0, so a sum counts a second leader as a follower.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import groupby

@@ -4,8 +4,6 @@ The result is a ``RecoveryQuery`` for the estimator, or a sentence that explains
 occurred, or was never acknowledged or reverted. Missing data never counts as good.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ An upper bound within the limit passes, and a lower bound over it fails. Everyth
 interval, an indicator that never saw the fault, missing rounds, or a missing injection or revert.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 A pass must hold with every doubt counted against the system, and a failure with every doubt counted for it.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import Counter

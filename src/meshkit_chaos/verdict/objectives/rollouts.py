@@ -4,8 +4,6 @@ If two versions cannot work together, the outage ends with the rollout or the ro
 scenario waited.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby, pairwise

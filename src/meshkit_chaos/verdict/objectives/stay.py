@@ -11,8 +11,6 @@ Outages no longer than ``tolerate`` do not count, but are still reported. Unknow
 all of it was bad, and a failure if all of it was good. A phase without a known good round never passes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby, pairwise

@@ -3,8 +3,6 @@
 A rolling injection lasts until its last member is back, and a hold lasts only while a fault is active.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ A subquery or an ``offset`` sees the system only now and then, or late, so the b
 long range can still hold the baseline when the run ends, so the query is also evaluated for a system that stays as it was then.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Sequence

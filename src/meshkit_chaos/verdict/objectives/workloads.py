@@ -1,7 +1,5 @@
 """Evaluate the objectives on a workload's history, including a version that refused every write."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 A pass on a busy machine counts although a miss does not, so a system that fails now and then could be retried until it passes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

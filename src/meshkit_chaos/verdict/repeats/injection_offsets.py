@@ -3,8 +3,6 @@
 Only runs that passed or failed count as covering their offset.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
@@ -89,7 +87,7 @@ def _roughness(cycle: Sequence[int]) -> int:
 
     The largest difference is left out, because the cycle may restart there.
     """
-    steps: list[int] = list(map(abs, map(sub, cycle, cycle[1:])))
+    steps: list[int] = list(map(abs, map(sub, cycle, cycle[1:], strict=False)))
     return sum(steps) - max(steps)
 
 

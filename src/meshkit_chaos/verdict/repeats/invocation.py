@@ -4,8 +4,6 @@ Any failure gives ``fail``. Otherwise, any other non-pass, or having nothing to 
 scenario without a result is reported as missing, and an unannounced run cannot make up for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from math import comb
 from typing import Final, Protocol

@@ -4,8 +4,6 @@ The rule is: run up to n times, and stop with a failure at the k-th failure or w
 and failures count, and nothing passes while an excused miss is not cleared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial

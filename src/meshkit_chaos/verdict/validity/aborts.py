@@ -4,8 +4,6 @@ A run that ended early is at best inconclusive, because what it did not do or ob
 fail.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

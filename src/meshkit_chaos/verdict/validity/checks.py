@@ -5,8 +5,6 @@ fault cannot cause count here: traffic that vanishes during the fault is left to
 scenario, because of a failed deployment or prerequisite, gets one ``not-run`` finding with the reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise

@@ -4,8 +4,6 @@
 brain, for example, too many members match the role ``leader``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from msgspec import structs

@@ -4,8 +4,6 @@ The environment is dirty if a change is not known to be undone. To be clean, it 
 deployed it, a complete teardown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Findings for members that a fault or its revert could not start again, or that did not stay ready after an upgrade."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

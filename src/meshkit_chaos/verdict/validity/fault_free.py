@@ -3,8 +3,6 @@
 A scenario without faults requires no steady state, because its purpose is to measure how steady the system is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

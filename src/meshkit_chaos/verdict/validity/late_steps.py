@@ -1,7 +1,5 @@
 """Determines from a record which injections and reverts came later than planned, and why."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

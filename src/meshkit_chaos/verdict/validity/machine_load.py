@@ -4,8 +4,6 @@ Resources that the members or their faults used do not count as a shortage: a sy
 responsible for that. A record without machine metrics has no shortages.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

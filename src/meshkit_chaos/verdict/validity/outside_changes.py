@@ -1,7 +1,5 @@
 """Finds the changes during a run that were no fault, such as a deployment. Later outages are not blamed on the system."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import UNSET

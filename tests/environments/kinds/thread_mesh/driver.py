@@ -89,7 +89,7 @@ class ThreadMesh:
         try:
             port = find_member_threads(self.marker)[member].server.server_port
             answer = await self._client.get(f"http://127.0.0.1:{port}", timeout=within.seconds)
-        except (KeyError, httpx2.HTTPError):
+        except KeyError, httpx2.HTTPError:
             return CheckResult(ok=False, detail="no response")
         return CheckResult(ok=answer.text == self._answer, detail=answer.text)
 

@@ -1,7 +1,5 @@
 """Request validation in the fake cluster: Chaos Mesh's schemas and webhook, and our admission policy."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final, Literal
 

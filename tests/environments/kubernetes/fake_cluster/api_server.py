@@ -1,9 +1,6 @@
 """The fake API server's operations on objects."""
 
-from __future__ import annotations
-
 import asyncio
-import contextlib
 import re
 from collections.abc import AsyncIterator
 from typing import Final
@@ -60,11 +57,10 @@ class FakeApiServer:
                 except StatusFailure as failure:
                     exchange.answer(failure.status, failure.code)
             await writer.wait_closed()
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             pass  # the client disconnected
         finally:
-            with contextlib.suppress(AttributeError):  # Python 3.11.2 raises it if TLS is already closed
-                writer.transport.abort()
+            writer.transport.abort()
 
     async def _handle(self, exchange: ApiExchange) -> None:
         """Route one request, and send its response."""

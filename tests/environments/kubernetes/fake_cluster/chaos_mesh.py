@@ -4,8 +4,6 @@ Like the real controller, it acts with a delay, counts a duration from creation,
 and keeps reporting ``AllInjected`` for a pod that was replaced.
 """
 
-from __future__ import annotations
-
 import math
 
 from fake_cluster.kubelet_and_controllers import FOREVER, PAUSE_IMAGE, FakeNode

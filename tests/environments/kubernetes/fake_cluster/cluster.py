@@ -1,7 +1,5 @@
 """The fake cluster on loopback, and its kubeconfig."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import json

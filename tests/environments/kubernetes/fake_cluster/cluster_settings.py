@@ -1,7 +1,5 @@
 """Settings of the fake cluster, which can change while it runs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Literal
 

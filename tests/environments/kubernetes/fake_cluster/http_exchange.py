@@ -1,7 +1,5 @@
 """One HTTP request to the fake API server, and its response: a body or a stream of lines."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Callable
 from email.utils import formatdate

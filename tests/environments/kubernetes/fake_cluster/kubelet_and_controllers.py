@@ -1,7 +1,5 @@
 """The fake cluster's workload controllers and single kubelet. A pod's first container is a member of another environment."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

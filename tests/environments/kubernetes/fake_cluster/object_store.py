@@ -1,7 +1,5 @@
 """The fake cluster's object store: versions, preconditions, finalizers and garbage collection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

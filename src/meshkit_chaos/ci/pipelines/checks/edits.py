@@ -3,8 +3,6 @@
 The other checks list known mistakes. This check lists the edits that are allowed, so it also finds unforeseen mistakes.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Check that a pipeline's gate job really checks the gate, with a policy that the commit under test cannot change."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -4,8 +4,6 @@ Each problem has a line, a column, a rule and a suggested fix. Only the file its
 inside a Makefile is not detected.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from fnmatch import fnmatchcase

@@ -4,8 +4,6 @@ A job may run scenarios, check the gate, send notifications or export the dashbo
 command inside a Makefile is not detected.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Read from pipeline files when the nightly run starts, and which environments, clusters and shards it covers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -37,7 +35,7 @@ class Schedule:
         """Return the first start at or after a time, in UTC, or None if the schedule is invalid or never starts."""
         try:
             found = next(CronSim(self.cron, (moment - timedelta(seconds=1)).astimezone(load_time_zone(self.timezone))), None)
-        except (CronSimError, ValueError, ChaosError):
+        except CronSimError, ValueError, ChaosError:
             return None
         return found.astimezone(UTC) if found else None
 

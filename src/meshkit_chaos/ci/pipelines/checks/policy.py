@@ -1,7 +1,5 @@
 """Compare the gate policy with the pipelines. Results can also come from elsewhere, so every finding is a warning."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterator, Sequence
 from datetime import UTC, datetime, timedelta

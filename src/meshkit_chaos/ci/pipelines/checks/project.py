@@ -1,7 +1,5 @@
 """Compare the project file with the pipelines: schedule, jobs and secrets. Every finding is a warning."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final

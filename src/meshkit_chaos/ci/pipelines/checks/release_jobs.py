@@ -1,7 +1,5 @@
 """Check that the release jobs which the project file declares can run only after the gate has opened."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

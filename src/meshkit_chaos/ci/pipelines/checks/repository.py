@@ -1,7 +1,5 @@
 """Run all pipeline checks on a set of files, and drop the warnings that a comment silences."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -49,7 +47,7 @@ def check_pipelines(
         # Pipelines that lag behind the project file differ in many places, and already have the hint to generate them again.
         if project.found and all(_is_silenced(one) for one in problems if Path(one.path).name == PROJECT_FILE):
             generated = dict(_generate_again(own, project, regenerate))
-    except (ChaosError, OSError):
+    except ChaosError, OSError:
         logger.warning("the pipelines were not compared with the project, whose files have errors; run `meshkit-chaos lint`")
     pairs = [(one, generated[one.path]) for one in own if one.path in generated]
     problems += (outdated := [problem for pair in pairs for problem in _find_changed_needs(*pair, project)])

@@ -3,8 +3,6 @@
 Each rule has a name, a reason that is shown to users, and an id that is never reused. MP106, MP113 and MP114 are retired.
 """
 
-from __future__ import annotations
-
 from types import MappingProxyType
 from typing import Final
 

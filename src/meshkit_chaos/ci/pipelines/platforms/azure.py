@@ -1,7 +1,5 @@
 """The Azure Pipelines platform: parse its pipelines and templates, and format its log commands."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The GitHub Actions platform: its workflows, its log commands, and the checks that apply only to it."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The GitLab CI platform: its pipelines, the variables that its jobs need, and the checks that apply only to it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """GitLab's YAML dialect: merge keys, ``!reference``, ``extends`` and the ``spec`` header. Included files are not read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The interface of a CI platform. It covers every difference between platforms, and has no defaults."""
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping

@@ -4,8 +4,6 @@ The file is a GitHub workflow, a composite action or an Azure pipeline. Only its
 the full schema.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 

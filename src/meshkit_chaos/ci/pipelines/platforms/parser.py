@@ -1,7 +1,5 @@
 """Parse a pipeline file of any CI platform into jobs and steps with their positions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshkit_chaos.base.encodings import plain_utf8

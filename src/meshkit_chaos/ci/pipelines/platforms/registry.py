@@ -1,7 +1,5 @@
 """The registry of CI platforms. A pipeline file belongs to the first platform that recognises it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Compare newly generated pipelines with those in a repository, so that an upgrade loses nothing silently."""
 
-from __future__ import annotations
-
 import difflib
 import re
 import shlex

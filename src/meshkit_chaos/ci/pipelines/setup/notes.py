@@ -3,8 +3,6 @@
 Each unmet requirement is described in a sentence, together with the option that fixes it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Store the options of ``pipelines init`` that describe the project in the project file."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Complete the pipeline settings with what the repository's files require: secrets, Git LFS, submodules and tags."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any

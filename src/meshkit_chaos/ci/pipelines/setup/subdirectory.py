@@ -4,8 +4,6 @@ CI systems read pipelines only in the repository's root, and the jobs start ther
 and names the project's files from there.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ The height of a bar shows the number of lines. A diamond marks errors and a tria
 only cue.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ lines (zap, zerolog, Serilog, logrus), klog, Redis, NATS, epoch times in s, ms, 
 logger. An unrecognized timestamp gives None and is never guessed. No input makes the parser slow or makes it raise.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -129,7 +127,7 @@ def _timestamp_from_groups(groups: Mapping[str, str | None], *, reference_ns: in
             tzinfo=UTC,
         )
         seconds = (at - _parse_utc_offset(groups.get("z")) - _EPOCH_START) // timedelta(seconds=1)
-    except (ValueError, KeyError, OverflowError):
+    except ValueError, KeyError, OverflowError:
         return None
     wall = seconds * _SECOND + int((groups.get("f") or "0").ljust(9, "0"))
     return wall if year else _correct_year(wall, reference_ns=reference_ns)
@@ -173,7 +171,7 @@ def _parse_json_line(line: str) -> ParsedLogLine | None:
     """Parse a structured JSON log line, or return None if the line is not a JSON object."""
     try:
         fields = msgspec.json.decode(line)
-    except (msgspec.MsgspecError, RecursionError, UnicodeError):
+    except msgspec.MsgspecError, RecursionError, UnicodeError:
         return None
     if not isinstance(fields, dict):
         return None

@@ -4,8 +4,6 @@ The page holds a limited number of lines. Errors, warnings and lines near faults
 lines are omitted. All text comes from the members, and the template escapes it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The timeline and the findings look the same as in the report. Readers can also try another limit for each measured time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping
 
 from msgspec import Struct, structs

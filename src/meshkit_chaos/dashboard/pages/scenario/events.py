@@ -3,8 +3,6 @@
 Events are numbered chronologically, so that a chart can refer to them. Their text comes from outside sources.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any, Final

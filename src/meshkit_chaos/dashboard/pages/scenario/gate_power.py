@@ -4,8 +4,6 @@ The estimate uses the gate's own comparison, and the runs that the gate would us
 by scaling up the times of those runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import floor

@@ -4,8 +4,6 @@ Each page of older results ends at a timestamp, in nanoseconds since the epoch. 
 page.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ All charts have the same scale. Failed runs have their own lane at the bottom, s
 without an upper bound extends to the right edge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 Long series of plain passes are collapsed so that problems stand out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import groupby
 from typing import Final

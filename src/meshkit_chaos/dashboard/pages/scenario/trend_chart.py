@@ -5,8 +5,6 @@ intervals, runs without a time, events (numbered as in the list on the page) and
 the top edge and has an arrow. Verdicts differ in shape as well as in colour.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

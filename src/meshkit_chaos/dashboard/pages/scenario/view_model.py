@@ -1,7 +1,5 @@
 """Builds the template values for a scenario's page: its lasting changes, times, releases and results."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The charts of a scenario's whole history, in which consecutive days are merged into a limited number of periods."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

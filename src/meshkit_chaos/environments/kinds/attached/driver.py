@@ -1,7 +1,5 @@
 """The driver that registers and opens a system that is already running."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator
 from pathlib import Path

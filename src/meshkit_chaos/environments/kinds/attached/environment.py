@@ -5,8 +5,6 @@ revert faults from another process, even after a reboot. A lever's report of suc
 failed observation is an error, never a member state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Collection, Mapping
@@ -56,6 +54,7 @@ from meshkit_chaos.scenario.environment.model import EnvironmentDescription, Obs
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.verdict.journal.events import MemberUp
+lazy from meshkit_chaos.environments.workload_clients.clients import open_client  # not in watchdogs
 
 _ROLE_TIMEOUT: Final = Duration(2 * 10**9)
 _POLL_INTERVAL_S: Final = 0.05
@@ -210,8 +209,6 @@ class AttachedEnvironment:
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a client that reaches the members from this machine."""
-        from meshkit_chaos.environments.workload_clients.clients import open_client  # noqa: PLC0415  # not in watchdogs
-
         access = ClientAccess(
             values={name: spec.values for name, spec in self._specs.items()},
             location=lambda _: HOST_LOCATION,

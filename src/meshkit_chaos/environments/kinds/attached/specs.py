@@ -1,7 +1,5 @@
 """Resolve the description of an attached environment into member specs, without contacting any member."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Deploy a Compose project for a run, and remove everything that has its label."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Collection, Mapping

@@ -1,14 +1,12 @@
 """The driver of the `compose` kind: it checks the Docker Engine, and prepares, registers and removes projects."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable, Coroutine, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import structs
 
@@ -64,10 +62,8 @@ from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMA
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
 
-T = TypeVar("T")
 
-
-def _run_preflight(coroutine: Coroutine[object, object, T]) -> T:
+def _run_preflight[T](coroutine: Coroutine[object, object, T]) -> T:
     """Run a preparation step that precedes all faults, and convert its EnvironmentProblem to CannotRun."""
     try:
         return asyncio.run(coroutine)

@@ -4,8 +4,6 @@ All its state is in its state directory and in labels on the Engine. The watchdo
 another process, even after a reboot. An unresponsive Engine is always an error, never a state of the members.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
@@ -111,6 +109,7 @@ from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted, RequestsCounted
+lazy from meshkit_chaos.environments.workload_clients.clients import open_client  # not in watchdogs
 
 
 class ComposeEnvironment:
@@ -556,8 +555,6 @@ class ComposeEnvironment:
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a client that reaches the members from this machine, which no network fault affects."""
-        from meshkit_chaos.environments.workload_clients.clients import open_client  # noqa: PLC0415  # not in watchdogs
-
         routes, folder = self._routes.remembered(), Path(self._description.path).parent
         self._workload_access = self._workload_access or ClientAccess(
             values={name: spec.values for name, spec in self._specs.items() if spec.is_mesh_member},

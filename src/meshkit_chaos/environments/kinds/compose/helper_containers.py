@@ -4,8 +4,6 @@ A helper keeps running and reads requests from stdin. That takes milliseconds, w
 Engine removes a helper when it exits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re

@@ -3,8 +3,6 @@
 The networks are created first, because the containers need the gateways in their hosts files.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping
 from pathlib import Path

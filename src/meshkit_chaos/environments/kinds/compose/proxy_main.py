@@ -1,7 +1,5 @@
 """The main module of a Compose project's proxy, which looks up its service because a restart can change the address."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from meshkit_chaos.base.errors import EnvironmentProblem

@@ -3,8 +3,6 @@
 Every template is filled in, except for secrets.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,9 +1,6 @@
 """Undo records for changes to containers, written before each change so that another process can revert it."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -11,10 +8,8 @@ from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.base.files import make_folders, write_durably
 from meshkit_chaos.slo.json_codec import decode, encode
 
-T = TypeVar("T")
 
-
-class UndoRecords(Generic[T]):
+class UndoRecords[T]:
     """A directory of the JSON records that are needed to revert faults, one file each.
 
     Reading and writing raise EnvironmentProblem. Deleting a record needs no free disk space.

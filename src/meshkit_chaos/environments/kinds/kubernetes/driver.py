@@ -1,7 +1,5 @@
 """The driver of the `kubernetes` kind: it checks the cluster, and registers, creates and opens environments."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Hashable, Iterator, Mapping, Sequence
@@ -149,7 +147,7 @@ class KubernetesDriver(Driver):
         """Return warnings about anything in the cluster that may distort the planned runs."""
         try:
             return asyncio.run(_find_warnings(plans))
-        except (CannotRun, EnvironmentProblem):
+        except CannotRun, EnvironmentProblem:
             return []  # an unreachable cluster is reported as an unmet requirement
 
     def review_deployment(self, plans: Sequence[Plan]) -> DeploymentReview:

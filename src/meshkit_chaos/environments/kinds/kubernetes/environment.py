@@ -1,7 +1,5 @@
 """The environment whose members are Kubernetes pods. Injecting faults requires the namespace's Lease; observing does not."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -99,6 +97,7 @@ from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.verdict.journal.samples import OverlappingPod
+lazy from meshkit_chaos.environments.workload_clients.clients import open_client  # not in watchdogs
 
 _REQUEST_TIMEOUT: Final = Duration(2 * 10**9)
 _POLL_INTERVAL_S: Final = 0.1
@@ -540,8 +539,6 @@ class KubernetesEnvironment:
         return await self._checker.check(member, check, timeout)
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
-        from meshkit_chaos.environments.workload_clients.clients import open_client  # noqa: PLC0415  # not in watchdogs
-
         return open_client(workload, self._checker.workload_access())
 
     async def read_restarts(self, names: Collection[str], *, restarted: Collection[str] = ()) -> dict[str, tuple[int, bool]]:

@@ -4,13 +4,11 @@ A run that finds the Lease expired takes it over, cleans up, deletes it and crea
 the previous runner was only suspended, any object that it creates afterwards has no owner, and the cluster deletes it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -30,7 +28,6 @@ LEASE_DURATION_S: Final = 30
 _RENEW_EVERY_S: Final = 5
 _NOTE_PREFIX: Final = "undo.meshkit-chaos/"
 _MAX_ATTEMPTS: Final = 5
-T = TypeVar("T")
 CleanUp = Callable[[], Awaitable[None]]
 
 
@@ -47,7 +44,7 @@ def notes_of(lease: KubeObject | None) -> dict[str, str]:
     return {key.removeprefix(_NOTE_PREFIX): text for key, text in annotations.items() if key.startswith(_NOTE_PREFIX)}
 
 
-def decode_notes(notes: Mapping[str, str], prefix: str, record_type: type[T]) -> list[T]:
+def decode_notes[T](notes: Mapping[str, str], prefix: str, record_type: type[T]) -> list[T]:
     """Decode the undo records whose keys start with ``prefix``. Raises EnvironmentProblem."""
     try:
         return [decode(text, record_type) for key, text in notes.items() if key.startswith(prefix)]

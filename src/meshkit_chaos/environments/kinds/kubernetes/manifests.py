@@ -4,8 +4,6 @@ Objects that would exist outside the run's namespace, and so outlive it, are rej
 created.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -3,8 +3,6 @@
 A namespace is deleted only if it has the environment's marker both as its label and in its name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from typing import Final

@@ -5,8 +5,6 @@ user who may create a pod, add an ephemeral container or change an image could r
 exist yet applies in every namespace.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ The state pins the context and the server, so that a revert never follows a late
 cluster. The state holds no credentials.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 from pathlib import Path

@@ -3,8 +3,6 @@
 Templates are filled in, and secrets are redacted from results. On loopback, all locations are the same.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

@@ -4,8 +4,6 @@ An existing path is never reused, and a directory without the environment's mark
 killed at any point: the next removal still recognises what is left, and finishes.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -3,8 +3,6 @@
 It is backed by a sparse file next to the member's directory, and is unmounted when the environment's data directory is removed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import fcntl

@@ -1,7 +1,5 @@
 """The driver that deploys, opens and cleans up environments of local processes, and checks what they need."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
@@ -19,6 +17,7 @@ from meshkit_chaos.plan.permissions import destructive_actions
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
+lazy from meshkit_chaos.environments.kinds.process import needs  # the watchdog never needs it
 
 _KILL_TIMEOUT_S: Final = 2.0
 
@@ -68,13 +67,9 @@ class ProcessDriver(Driver):
         return collect_logs(environment.state, into, redactor=environment.secrets.redactor)
 
     def list_deployment_needs(self, description: EnvironmentDescription) -> Iterable[Need]:
-        from meshkit_chaos.environments.kinds.process import needs  # noqa: PLC0415  # the watchdog never needs it
-
         return needs.list_deployment_needs(description)
 
     def list_scenario_needs(self, description: EnvironmentDescription, scenario: Scenario) -> Iterable[Need]:
-        from meshkit_chaos.environments.kinds.process import needs  # noqa: PLC0415  # the watchdog never needs it
-
         return needs.list_scenario_needs(description, scenario)
 
     def needs_environment_client(self, description: EnvironmentDescription) -> bool:

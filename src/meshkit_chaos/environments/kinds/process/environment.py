@@ -6,8 +6,6 @@ each member is observed from inside its own network namespace.
 Every spawned process has the environment's marker, so the watchdog and ``recover`` can find it without a record.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import tempfile
@@ -86,6 +84,8 @@ from meshkit_chaos.scenario.yaml.bindings import field_default
 from meshkit_chaos.slo import Check, CheckResult, Duration
 from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.verdict.journal.events import MemberUp, RequestsCounted
+lazy from meshkit_chaos.environments.kinds.process import programs, specs  # the watchdog never needs them
+lazy from meshkit_chaos.environments.workload_clients.clients import open_client  # not in watchdogs
 
 
 async def fetch_link_layers(
@@ -159,8 +159,6 @@ class ProcessEnvironment:
         environment = cls(marker=marker, data=data, description=description, may_run=may_run)
 
         def resolve() -> EnvironmentState:
-            from meshkit_chaos.environments.kinds.process import programs, specs  # noqa: PLC0415  # the watchdog never needs them
-
             programs.require_programs(description, overrides, data)
             state = specs.resolve_state(
                 description, environment_id=environment_id, marker=marker, overrides=overrides, data=data
@@ -520,8 +518,6 @@ class ProcessEnvironment:
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a client that reaches the members from the workload's place in the network."""
-        from meshkit_chaos.environments.workload_clients.clients import open_client  # noqa: PLC0415  # not in watchdogs
-
         values = {member.name: self._specs[member.name].values for member in self._description.members}
         return open_client(workload, self._checker.client_access(workload.asked_from, values))
 

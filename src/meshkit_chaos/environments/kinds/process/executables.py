@@ -1,7 +1,5 @@
 """Determine from its file whether the kernel would start a program."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -61,7 +59,7 @@ def read_image(file: Path) -> ExecutableHeaders | None:
     try:
         source = FileSource(descriptor)
         return elf.read_elf(source) if source.read(0, 4) == elf.MAGIC else None
-    except (Malformed, OSError):
+    except Malformed, OSError:
         return None
     finally:
         os.close(descriptor)

@@ -1,7 +1,5 @@
 """Start a member's process from a verified binary with its marker, and record the arguments of the launch."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os
@@ -27,6 +25,7 @@ from meshkit_chaos.environments.state import EnvironmentState, MemberSpec
 from meshkit_chaos.faults import Membership, MemberState, PacketCounts
 from meshkit_chaos.verdict.journal.events import MemberUp
 from meshkit_chaos.verdict.journal.executables import BinaryFacts
+lazy from meshkit_chaos.environments.kinds.process.executables import require_startable  # too heavy for the watchdog
 
 # Record the arguments that each member was last launched with, for the configuration digest of its fingerprint.
 #
@@ -183,8 +182,6 @@ def spawn(
                 extra_groups=switched.groups if switched is not None else None,
             )
     except OSError as error:
-        from meshkit_chaos.environments.kinds.process.executables import require_startable  # noqa: PLC0415  # too heavy for the watchdog
-
         if Path(spec.argv[0]).is_file():  # explains the failure of a program that could not be checked beforehand
             require_startable(Path(spec.argv[0]), account=account)
         raise EnvironmentProblem(f"member {spec.name} cannot be started ({spec.argv[0]}): {error.strerror}") from error

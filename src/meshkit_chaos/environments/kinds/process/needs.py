@@ -1,7 +1,5 @@
 """What local processes and each of their faults need from the machine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Read a process's open files, memory mappings and user from ``/proc``. A process that is gone gives empty results."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from dataclasses import dataclass

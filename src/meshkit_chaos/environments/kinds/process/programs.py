@@ -3,8 +3,6 @@
 A path that depends on the deployment, such as one in a member's directory, is checked when the member starts.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """The proxies of local processes. Each has the address, the network namespace and the certificate of its service."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -3,8 +3,6 @@
 Teardown removes an object only if it did not exist at deployment, a member had it mapped, and no process maps it now.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

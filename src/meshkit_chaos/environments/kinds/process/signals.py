@@ -4,8 +4,6 @@ Processes are found by their marker, whichever program started them. A member th
 EnvironmentProblem.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal
@@ -247,7 +245,7 @@ class MemberProcesses:
         """End a member that an earlier ``stop``, in any process, left exiting. It gets the rest of its time to exit."""
         try:
             deadline, signalled = decode(self._stop_file(member).read_bytes(), tuple[int, set[str]])
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return
         while any(process.identity in signalled for process in await self.of_member(member)):
             if SystemClock().monotonic_ns() >= deadline:

@@ -5,8 +5,6 @@ members become ready only through a client that forms their cluster or is their 
 the members' timeout. Raises EnvironmentProblem if any of them fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from collections.abc import Awaitable, Callable, Sequence

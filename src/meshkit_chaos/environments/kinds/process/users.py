@@ -5,8 +5,6 @@ Members name a user because some servers refuse to run as root. If the tool is n
 itself, except members that must be root.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Installs both versions of local processes, and switches a stopped member from one to the other."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from pathlib import Path
@@ -22,12 +20,11 @@ from meshkit_chaos.environments.kinds.process.impairments.files import MemberFol
 from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec
 from meshkit_chaos.scenario.environment.settings import UNCHANGED
+lazy from meshkit_chaos.environments.kinds.process.specs import build_member_spec  # the watchdog never needs it
 
 
 async def install_versions(base: EnvironmentState, versions: InstalledVersions) -> None:
     """Resolve and verify the versions that differ from the environment file's own. Raises EnvironmentProblem."""
-    from meshkit_chaos.environments.kinds.process.specs import build_member_spec  # noqa: PLC0415  # the watchdog never needs it
-
     states = dict.fromkeys(VERSIONS, structs.replace(base, members=tuple(one for one in base.members if one.is_mesh_member)))
     for version in (one for one in VERSIONS if settings_of(base.description, one) != UNCHANGED):
         try:

@@ -3,8 +3,6 @@
 Open connections survive unless the fault closes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

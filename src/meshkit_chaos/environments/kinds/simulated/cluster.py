@@ -3,8 +3,6 @@
 Members elect a leader like a Raft group, or by a lease. The model changes only when it is given the current time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field

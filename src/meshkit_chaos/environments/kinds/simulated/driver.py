@@ -1,7 +1,5 @@
 """The driver for simulated environments, which have no saved state and end with the runner."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshkit_chaos.base.clock import Clock

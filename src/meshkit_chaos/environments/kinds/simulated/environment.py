@@ -5,8 +5,6 @@ available, and without a majority the leader steps down. Members serve HTTP like
 same YAML files work for both. Levers can be made to misbehave, to test that callers notice.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from functools import partial

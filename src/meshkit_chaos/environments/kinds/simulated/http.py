@@ -1,7 +1,5 @@
 """The HTTP responses of simulated members, which imitate etcd's, and the client that asks for them directly."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from functools import lru_cache

@@ -4,8 +4,6 @@ Times are monotonic ns. Packet counts assume that every running member is sent o
 share of packets is exactly that share.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final

@@ -4,8 +4,6 @@ A simulated member uses 5 ms of CPU time per request and writes 4 KiB per stored
 and memory, and always uses all of a limited resource.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final, Literal, assert_never
 

@@ -4,8 +4,6 @@ It starts nothing, runs no command and contacts no member: checks and roles are 
 run's events, because the script's time windows are relative to them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import math

@@ -1,15 +1,10 @@
 """An asyncio event loop that jumps to the next timer whenever nothing is ready, so simulated runs finish at once."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import selectors
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar, TypeVarTuple
-
-T = TypeVar("T")
-Args = TypeVarTuple("Args")
+from typing import Any
 
 _WALL_NS = 1_767_225_600_000_000_000  # 2026-01-01, an arbitrary fixed origin
 _ORIGIN_S = 1000.0
@@ -48,7 +43,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self._virtual_now
 
-    def run_in_executor(
+    def run_in_executor[*Args, T](
         self,
         executor: object,  # noqa: ARG002  # no thread is used
         func: Callable[[*Args], T],
@@ -81,7 +76,7 @@ class VirtualClock:
         return self.monotonic_ns() + self._wall_ns
 
 
-def run_in_virtual_time(loop: VirtualTimeLoop, coroutine: Coroutine[Any, Any, T]) -> T:
+def run_in_virtual_time[T](loop: VirtualTimeLoop, coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine to completion on a virtual-time loop, then cancel leftover tasks and close the loop."""
     with contextlib.closing(loop):
         try:

@@ -1,7 +1,5 @@
 """The data of a simulated system, and the client through which workloads read and write it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

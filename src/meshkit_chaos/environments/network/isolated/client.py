@@ -5,8 +5,6 @@ that an idle switch does not answer is an error. Members are observed through a 
 traffic never passes the switch and no link policy affects it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil
@@ -19,7 +17,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -33,7 +31,6 @@ from meshkit_chaos.faults import PacketCounts, Shape, Unshape
 from meshkit_chaos.scenario.environment.model import NetworkSettings
 from meshkit_chaos.slo.json_codec import encode
 
-T = TypeVar("T")
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 _HOSTS: Final = "network.hosts"
 _LOG: Final = "network.log"
@@ -247,7 +244,7 @@ def _try_decode_reply(data: bytes) -> messages.Reply | None:
     """Decode a reply from the network's process, or return None if it is malformed."""
     try:
         return messages.decode_reply(data)
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         return None
 
 
@@ -262,7 +259,7 @@ def _resolve_future(future: asyncio.Future[None]) -> None:
         future.set_result(None)
 
 
-async def _read_when_ready(descriptor: int, read: Callable[[], T], limit: AbstractAsyncContextManager[object]) -> T | None:
+async def _read_when_ready[T](descriptor: int, read: Callable[[], T], limit: AbstractAsyncContextManager[object]) -> T | None:
     """Wait until a descriptor is readable and return the result of ``read``, or None on timeout."""
     loop = asyncio.get_running_loop()
     ready: asyncio.Future[None] = loop.create_future()

@@ -6,8 +6,6 @@ replaces ``/etc/hosts``, and ``USER`` is ``UID:GID:GROUP,GROUP``. The pipe close
 before that explains a failure.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import sys

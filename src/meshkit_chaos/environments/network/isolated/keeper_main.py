@@ -5,8 +5,6 @@ cannot be created. It ignores terminal signals, and is ended by SIGKILL with its
 disappears with it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import gc

@@ -5,8 +5,6 @@ delayed only by the other layers. A packet in flight when a layer changes keeps 
 when its link is cut never arrives.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The addresses of an isolated network, and the messages on its control socket."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Final, Literal

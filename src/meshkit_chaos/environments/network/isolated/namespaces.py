@@ -1,10 +1,8 @@
-"""Create and enter a network namespace for each member, with the system calls that Python lacks.
+"""Create and enter a network namespace for each member.
 
 Nothing is named on the machine. A namespace exists while a process is in it or holds its descriptor, and its device while the
 switch runs. Ending an environment's processes therefore removes its network completely.
 """
-
-from __future__ import annotations
 
 import contextlib
 import ctypes
@@ -17,11 +15,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.network.isolated.messages import PREFIX_LENGTH
+lazy from pyroute2 import IPRoute  # an optional extra
+lazy from pyroute2.netlink.exceptions import NetlinkError
 
-# System calls that Python 3.11 has no function for: entering and creating namespaces, and opening TUN devices.
-#
-# Failures raise OSError with the name of the call.
+from meshkit_chaos.environments.network.isolated.messages import PREFIX_LENGTH
 
 CLONE_NEWUSER: Final = 0x10000000
 CLONE_NEWNET: Final = 0x40000000
@@ -35,7 +32,7 @@ _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 def _raise_on_error(result: int, call: str) -> None:
-    """Raise OSError from ``errno`` if a C library call returned a non-zero result."""
+    """Raise OSError if a C library call failed. Unlike the errors of ``os.setns`` and ``os.unshare``, it names the call."""
     if result != 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{call}: {os.strerror(number)}")
@@ -134,9 +131,6 @@ def allow_low_ports() -> None:
 
 def _configure_interfaces(address: str, mtu: int) -> None:
     """Bring up loopback and the TUN device, and route only the subnet and multicast to the device."""
-    from pyroute2 import IPRoute  # noqa: PLC0415  # an optional extra
-    from pyroute2.netlink.exceptions import NetlinkError  # noqa: PLC0415  # as above
-
     try:
         with IPRoute() as netlink:
             (loopback,) = netlink.link_lookup(ifname="lo")

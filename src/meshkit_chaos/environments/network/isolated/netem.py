@@ -5,14 +5,15 @@ packet class, and a netem below each. Unshaped packets bypass it. Packets in fli
 because they have already left it. Counts are per link, so each of several layers on a link reports the link's total.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final
+
+lazy from pyroute2 import IPRoute  # an optional extra
+lazy from pyroute2.netlink.exceptions import NetlinkError
 
 from meshkit_chaos.base.clock import Clock
 from meshkit_chaos.environments.network.isolated.messages import PREFIX_LENGTH, pack_address
@@ -47,9 +48,6 @@ Link = tuple[str, str]
 @contextmanager
 def _translate_netlink_errors() -> Iterator[Callable[[], Any]]:
     """Yield the class that opens a netlink socket, and convert netlink errors in the block to OSError."""
-    from pyroute2 import IPRoute  # noqa: PLC0415  # an optional extra
-    from pyroute2.netlink.exceptions import NetlinkError  # noqa: PLC0415  # as above
-
     try:
         yield IPRoute
     except NetlinkError as error:

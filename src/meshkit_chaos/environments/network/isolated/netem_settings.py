@@ -4,8 +4,6 @@ Layers are merged into one setting instead of being applied in sequence: delays 
 independent events, and the lowest rate wins.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Final, Literal

@@ -4,8 +4,6 @@ Times are monotonic ns and are passed in by the caller. Randomness comes from a 
 the same numbers give the same result.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 It runs in one thread until its process is killed. Control requests take priority.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import select

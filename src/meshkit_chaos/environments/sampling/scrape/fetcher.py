@@ -5,8 +5,6 @@ endless response, a reset, an error status or a compression bomb) is returned as
 and after decompression, so memory use is bounded.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Mapping
 from functools import lru_cache

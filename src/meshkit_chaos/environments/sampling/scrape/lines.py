@@ -8,8 +8,6 @@ The formats are specified at https://prometheus.io/docs/instrumenting/exposition
 https://prometheus.io/docs/specs/om/open_metrics_spec.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator

@@ -8,8 +8,6 @@ Two rules are stricter than in Prometheus. A series that appears twice with diff
 a final newline, unless the caller knows that the page is complete.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable

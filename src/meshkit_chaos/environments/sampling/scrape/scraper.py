@@ -6,8 +6,6 @@ is not evidence. A sample with its own timestamp is recorded with its age, becau
 timeout must not exceed the interval.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache, partial

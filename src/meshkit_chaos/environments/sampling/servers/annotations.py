@@ -4,8 +4,6 @@ Annotations are derived from journal entries and posted in the background. An an
 is reverted, so a crash leaves it open. Grafana cannot affect a run: a failed write is only reported, once for each cause.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable
@@ -124,7 +122,7 @@ class Annotator:
             return response
         try:
             self._ids[update.node] = (int(json.loads(response)["id"]), update.text)
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             return RequestFailure(cause="the response contains no id", final=True)
         return None
 

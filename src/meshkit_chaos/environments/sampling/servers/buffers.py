@@ -5,8 +5,6 @@ rows are remembered to distinguish late samples from repeated ones. The cost gro
 ones.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Sequence

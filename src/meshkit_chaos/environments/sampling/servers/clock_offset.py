@@ -4,8 +4,6 @@ Each reading narrows the bounds, and elapsed time widens them, because a discipl
 of adjtime(3) and NTP). A reading outside the bounds means that the clock was stepped.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

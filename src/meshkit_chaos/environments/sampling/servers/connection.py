@@ -4,8 +4,6 @@ Certificates and secret files are relative to the directory of the environment f
 certificate is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ samples aligned to steps, padded gaps, or data that is not a time series. The fo
 https://grafana.com/developers/dataplane and under ``ds/query`` in the HTTP API.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence

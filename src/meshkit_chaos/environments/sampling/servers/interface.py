@@ -3,8 +3,6 @@
 All times are Unix ns on the server's own clock. ``servers.clock_offset`` converts them to local time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, Literal, Protocol

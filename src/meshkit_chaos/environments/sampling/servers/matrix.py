@@ -7,8 +7,6 @@ are decoded one at a time, their samples (``[[1700000000.5,"1"],[1700000001.5,"0
 values are stored in arrays. Series that were scraped together share one tuple of timestamps.
 """
 
-from __future__ import annotations
-
 import struct
 from array import array
 from bisect import bisect_right
@@ -102,7 +100,7 @@ class _SeriesDecoder:
         """Convert timestamps from seconds to ns, and cache those in the window. Raises ValueError unless they increase."""
         # Timestamps are whole milliseconds written as seconds; as floats they are exact only once rounded.
         times = [round(seconds * 1000) * _NS_PER_MS for seconds in raw_times]
-        if any(map(ge, times, times[1:])):
+        if any(map(ge, times, times[1:], strict=False)):
             raise ValueError(f"the timestamps of {dict(labels)} do not increase")
         inside = slice(bisect_right(times, self._window.start), bisect_right(times, self._window.end))
         self._raw_times, self._inside, self._times = raw_times, inside, tuple(times[inside])

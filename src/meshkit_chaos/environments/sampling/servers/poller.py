@@ -5,8 +5,6 @@ journal. A failed request is retried after a delay that honours ``Retry-After``,
 then. A period that cannot be fetched has no rounds, and so provides no evidence. Only internal errors raise.
 """
 
-from __future__ import annotations
-
 import asyncio
 import difflib
 from collections.abc import Awaitable, Callable

@@ -5,8 +5,6 @@ Every query includes the parameters that the server's flavour needs to disable p
 result (``warnings``, ``isPartial``) is passed on, and makes the rounds unknown.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 from urllib.parse import quote

@@ -4,8 +4,6 @@ A request returns the response body, or a ``RequestFailure`` with the time to wa
 behaviour raises an exception, and no secret appears in a message.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import io
@@ -187,7 +185,7 @@ class ServerSession:
             return reply
         try:
             return round(parsedate_to_datetime(reply.date).timestamp()) * 10**9
-        except (ValueError, TypeError, OverflowError):
+        except ValueError, TypeError, OverflowError:
             return RequestFailure(cause=f"the response has an invalid Date header: {reply.date!r}")
 
     async def _send_with_timeout(
@@ -255,7 +253,7 @@ def _extract_error_message(body: bytes) -> str:
     """Return the ``error`` or ``message`` field of a JSON error body, or else the start of the body."""
     try:
         found = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return body[:1000].decode("utf-8", errors="replace") or "(nothing)"
     if isinstance(found, dict):
         for name in ("error", "message"):

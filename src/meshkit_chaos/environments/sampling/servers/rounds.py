@@ -9,8 +9,6 @@ scrapes, and a change is located between two scrapes of the affected member. Scr
 round. Samples that arrive too late make the next round unreliable, because the real lag exceeds the configured one.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

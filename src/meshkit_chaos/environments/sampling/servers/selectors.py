@@ -4,8 +4,6 @@ Matchers on ``member`` are omitted, because the server does not have that label.
 the evaluation filters them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final

@@ -8,8 +8,6 @@ host is no evidence about the system under test, nor is a target of the same nam
 their own target (several behind one exporter, distinguished by a label) have the status of their shared target.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

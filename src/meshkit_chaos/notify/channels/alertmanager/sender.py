@@ -5,8 +5,6 @@ the same alert. An alert ends when the failure recovers or the gate opens or, if
 sent. Posting is idempotent, so no lookup is needed.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The keys, defaults and lint checks of an Alertmanager channel in the routes file."""
 
-from __future__ import annotations
-
 from meshkit_chaos.notify.channels.alertmanager.sender import LASTING, Alertmanager
 from meshkit_chaos.notify.channels.keys import (
     ChannelKeys,

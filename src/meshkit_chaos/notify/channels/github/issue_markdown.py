@@ -4,8 +4,6 @@ Text from scenarios, targets and logs is escaped, so it cannot produce markup, H
 mentioned, and only by a valid GitHub handle.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, assert_never

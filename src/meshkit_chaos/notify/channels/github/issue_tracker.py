@@ -5,8 +5,6 @@ search index lags behind. Repeated requests send the ETag, so they do not count 
 follows the documentation and GitHub's OpenAPI description, and has not been run against the live service.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The keys, defaults and lint checks of a GitHub issues channel in the routes file."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

@@ -4,8 +4,6 @@ A document's JSON has at most ``MAX_CHARS`` characters. Its text is never treate
 visible. ``to_plain_text`` gives one line for each paragraph, so that markers can be matched as whole lines.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, assert_never

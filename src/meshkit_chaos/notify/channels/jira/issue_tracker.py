@@ -8,8 +8,6 @@ Jira treats a request with an expired token as anonymous: a search returns 200 w
 the header ``X-Seraph-LoginReason`` shows the failed login, so every response is checked for it.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Collection, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The keys, defaults and lint checks of a Jira Cloud channel in the routes file."""
 
-from __future__ import annotations
-
 from meshkit_chaos.notify.channels.jira.issue_tracker import LABELS, LAG, Jira
 from meshkit_chaos.notify.channels.keys import ChannelKeys, Names, Secret, Url, lint_url, to_base_url, to_secret_ref
 from meshkit_chaos.scenario.yaml.field_types import Line, PositiveDuration, optional_key, required_key

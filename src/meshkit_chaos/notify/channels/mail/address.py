@@ -4,8 +4,6 @@ Accepted forms are ``bo@example.com``, ``Bo Müller <bo@example.com>`` and ``mai
 ASCII (IDNA). Forms that some mail servers do not accept raise ValueError.
 """
 
-from __future__ import annotations
-
 import re
 from email.headerregistry import Address
 from typing import Final

@@ -4,8 +4,6 @@ Styles are inline, because many mail clients remove style sheets. Only the dark 
 resources. Gmail clips HTML after 102 KB, so we stay under 80,000 bytes.
 """
 
-from __future__ import annotations
-
 from html import escape
 from typing import Final
 

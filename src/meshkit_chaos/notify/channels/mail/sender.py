@@ -5,8 +5,6 @@ mail clients keep only one copy. The sender rejects addresses that some servers 
 without TLS.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The keys, defaults and lint checks of an email channel in the routes file."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from pydantic import BeforeValidator, Field

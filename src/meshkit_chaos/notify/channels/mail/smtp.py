@@ -5,8 +5,6 @@ certificates are verified. The attempt runs in its own thread, whose connection 
 server, a slow server or a slow DNS resolver cannot block the caller.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import smtplib

@@ -5,8 +5,6 @@ Block Kit reference allows 50 blocks and a header of 150 characters. It document
 are rejected with ``msg_blocks_too_long``, so we stay under 12,000.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Sequence

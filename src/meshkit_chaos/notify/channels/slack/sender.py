@@ -6,8 +6,6 @@ sent as message metadata, by which the message can be found again. Posting needs
 and conversations.replies.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field

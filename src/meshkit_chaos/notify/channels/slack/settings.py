@@ -1,7 +1,5 @@
 """The keys, defaults and lint checks of a Slack bot channel in the routes file."""
 
-from __future__ import annotations
-
 from meshkit_chaos.notify.channels.keys import ChannelKeys, Secret, Url, lint_url, to_base_url, to_secret_ref
 from meshkit_chaos.notify.channels.slack.sender import API, SlackBot
 from meshkit_chaos.scenario.yaml.field_types import Line, optional_key, required_key

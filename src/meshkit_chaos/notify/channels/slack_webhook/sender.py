@@ -4,8 +4,6 @@ The webhook URL is a secret. Slack responds with the text ``ok``, or with an err
 "Sending messages using incoming webhooks".
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The keys of a Slack incoming webhook channel in the routes file."""
 
-from __future__ import annotations
-
 from meshkit_chaos.notify.channels.keys import ChannelKeys, Secret, to_secret_ref
 from meshkit_chaos.notify.channels.slack_webhook.sender import SlackWebhook
 from meshkit_chaos.scenario.yaml.field_types import required_key

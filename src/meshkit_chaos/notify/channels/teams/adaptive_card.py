@@ -6,8 +6,6 @@ Cards use version 1.4, which all Teams clients can display. Sources: Microsoft's
 webhooks with Workflows".
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Sequence

@@ -7,8 +7,6 @@ A workflow's response has no body. The older Office 365 connectors respond with 
 report a failure with status 200, as text that contains the real status.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

@@ -5,9 +5,6 @@ duplicates. A 2xx response counts as a delivery unless its body is an HTML page,
 receiver.
 """
 
-from __future__ import annotations
-
-import inspect
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -146,9 +143,6 @@ def build_webhook_body(action: NotifyAction) -> tuple[dict[str, Any], tuple[str,
 def webhook_schema_json() -> bytes:
     """Return the published JSON Schema of the webhook request body."""
     schema = msgspec.json.schema(Document)
-    for definition in schema["$defs"].values():
-        if "description" in definition:  # docstrings keep their indentation before Python 3.13
-            definition["description"] = inspect.cleandoc(definition["description"])
     return (
         msgspec.json.format(msgspec.json.encode({"title": "The body of a meshkit-chaos webhook request", **schema}), indent=2)
         + b"\n"

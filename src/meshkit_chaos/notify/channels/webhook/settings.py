@@ -1,7 +1,5 @@
 """The keys of a custom webhook channel in the routes file."""
 
-from __future__ import annotations
-
 from meshkit_chaos.notify.channels.keys import ChannelKeys, Secret, to_secret_ref
 from meshkit_chaos.notify.channels.webhook.sender import Webhook
 from meshkit_chaos.scenario.yaml.field_types import required_key

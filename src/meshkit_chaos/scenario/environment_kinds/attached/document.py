@@ -3,8 +3,6 @@
 Lint rejects an action without an undo, and a ``pause`` action whose effect cannot be observed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

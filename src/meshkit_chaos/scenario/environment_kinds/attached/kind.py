@@ -1,7 +1,5 @@
 """The capabilities of an attached environment, as determined from its file."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

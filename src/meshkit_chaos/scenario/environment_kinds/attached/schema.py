@@ -1,7 +1,5 @@
 """The YAML schema of ``kind: attached`` files, with ready-made commands for systemd and supervisord."""
 
-from __future__ import annotations
-
 from typing import ClassVar, Final, Literal
 
 from msgspec import Struct
@@ -27,7 +25,7 @@ _KILL_UNIT_SCRIPT: Final = 'systemctl "$@" kill --signal=SIGKILL "$0" && systemc
 """Kills the unit as a crash would, then stops it to cancel the restart that systemd has scheduled."""
 _START_UNIT_SCRIPT: Final = 'systemctl "$@" reset-failed "$0"; exec systemctl "$@" start "$0"'
 """Resets the unit's failed state first, because systemd rejects a start after too many failures in a row."""
-_SUPERVISOR_COMMAND: Final = ("${python}", "-I", "-m", "meshkit_chaos.environments.supervisor_lever")
+_SUPERVISOR_COMMAND: Final[tuple[str, ...]] = ("${python}", "-I", "-m", "meshkit_chaos.environments.supervisor_lever")
 
 
 class ProcessManager(Struct, frozen=True, kw_only=True):

@@ -3,11 +3,9 @@
 Lint does not read the Compose files, because that would require running Compose.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import structs
 
@@ -39,8 +37,6 @@ from meshkit_chaos.scenario.lint.template_names import template_names_of
 from meshkit_chaos.scenario.schema.environment import MAX_MEMBERS, CountedMembers, KindFileFormat, MemberText
 from meshkit_chaos.scenario.yaml.bindings import build_value
 from meshkit_chaos.scenario.yaml.problems import Location
-
-NonMember = TypeVar("NonMember", ClientDescription, DependencyDescription)
 
 
 def _expand_replicas(entry: str | MemberText | ReplicatedMembers) -> list[str | MemberText]:
@@ -87,7 +83,9 @@ def _build_description(text: ComposeText, shared: EnvironmentDescription) -> Env
     return with_proxies(programs, text.proxies)
 
 
-def _build_non_member(description_type: type[NonMember], text: OtherServiceText) -> NonMember:
+def _build_non_member[NonMember: (ClientDescription, DependencyDescription)](
+    description_type: type[NonMember], text: OtherServiceText
+) -> NonMember:
     ready = text.ready.ready() if text.ready else None
     return description_type(name=text.name, command=(), ports=tuple(text.ports or ()), metrics=text.metrics or "", ready=ready)
 

@@ -1,7 +1,5 @@
 """The capabilities of a Docker Compose environment, as determined from its file."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Final
 

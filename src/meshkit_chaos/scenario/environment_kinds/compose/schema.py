@@ -1,7 +1,5 @@
 """The YAML schema of ``kind: compose`` environment files."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from pydantic import Discriminator, Field, Tag, model_validator

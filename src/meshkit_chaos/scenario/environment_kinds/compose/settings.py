@@ -1,7 +1,5 @@
 """The frozen settings under the ``compose`` key of an environment file."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Building and linting of ``kind: kubernetes`` environment files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

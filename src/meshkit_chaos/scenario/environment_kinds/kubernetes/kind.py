@@ -3,8 +3,6 @@
 The cluster itself is checked for missing features before each run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The YAML schema of ``kind: kubernetes`` environment files: the workload, and how to reach and stop its pods."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, ClassVar, Final, Self
 
 from pydantic import Discriminator, Field, Tag, model_validator

@@ -1,7 +1,5 @@
 """The frozen Kubernetes-specific settings of an environment file."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final, Literal
 

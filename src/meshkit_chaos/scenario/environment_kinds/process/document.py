@@ -1,7 +1,5 @@
 """Build and lint ``kind: process`` environment files, including their certificates and addresses."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The capabilities of a local process environment, and the settings that each condition needs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Build and lint the dependencies and clients of a process environment, and the files that its programs get."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The YAML schema of ``kind: process`` environment files, including dependencies and certificates."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from pydantic import Discriminator, Field, Tag

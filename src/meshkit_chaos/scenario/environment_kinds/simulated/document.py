@@ -1,7 +1,5 @@
 """The schema, builder and linter of ``kind: simulated`` environment files."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """The capabilities of a simulated environment."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

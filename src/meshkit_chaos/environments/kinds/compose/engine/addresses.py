@@ -4,8 +4,6 @@ If the Engine's networks are on this machine, that is the container's own addres
 it is a published port. Both can change with every start, so they are looked up for each connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import errno

@@ -4,8 +4,6 @@ A local socket is opened directly. Any other Engine (TLS, SSH, a context) is rea
 that keys and certificates work exactly as they do for the user's own ``docker``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -260,7 +258,7 @@ def _error_message(response: httpx2.Response) -> str:
     """Return the message in an error response of the Docker Engine, or else its status code."""
     try:
         return str(response.json()["message"])
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return f"status {response.status_code}"
 
 

@@ -1,7 +1,5 @@
 """The current containers of a Compose project, and the mapping from containers to members."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import hashlib

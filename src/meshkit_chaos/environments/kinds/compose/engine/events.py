@@ -3,8 +3,6 @@
 The events are read as they occur, because the Engine keeps only its last 256, and health checks quickly displace those.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Collection of each container's output, events and ``inspect`` data for the record, size-limited and redacted."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -45,7 +43,7 @@ async def fetch_log_tail(engine: DockerEngine, container: Container, redactor: R
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             return output_tail(redactor.data(await _fetch_output(engine, container, 200)))
-    except (EnvironmentProblem, TimeoutError):
+    except EnvironmentProblem, TimeoutError:
         return ""
 
 

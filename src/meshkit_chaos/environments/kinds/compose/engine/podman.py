@@ -1,7 +1,5 @@
 """Where Podman's Docker-compatible API differs from Docker's own, and what a run therefore cannot do on Podman."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

@@ -5,15 +5,13 @@ The active layers are read back from the kernel. A layer that is only partly ins
 have escaped is reported as "LAYER: REASON" until it is removed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import EnvironmentProblem
@@ -93,7 +91,6 @@ def find_gap(layer: LinkLayer, before: Topology, now: Topology) -> str:
 
 _IDLE_HELPER_LIFETIME_S: Final = 600
 _ZERO_COUNTS: Final = PacketCounts(seen=0, dropped=0)
-T = TypeVar("T")
 
 
 def describe_shared_network(member: str, network: str) -> str:
@@ -290,7 +287,7 @@ class ContainerLinks:
         chosen = [name for name, member in up.items() if name in required or running.get(self._helpers.name_for(member))]
         return await self._gather_by_member(up, {name: read_member_rules(up[name]) for name in chosen})
 
-    async def _gather_by_member(self, up: Mapping[str, Container], work: Mapping[str, Awaitable[T]]) -> dict[str, T]:
+    async def _gather_by_member[T](self, up: Mapping[str, Container], work: Mapping[str, Awaitable[T]]) -> dict[str, T]:
         """Await one operation per member concurrently, each to completion, and return the results by member.
 
         ``up`` holds the members' containers from before the operations. A member that died in the meantime has lost its network

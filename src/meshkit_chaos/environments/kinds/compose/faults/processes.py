@@ -1,7 +1,5 @@
 """The processes inside a member's container, which a helper container in its process namespace lists and signals."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

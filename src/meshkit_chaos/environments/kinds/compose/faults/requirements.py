@@ -1,7 +1,5 @@
 """What faults require of the Docker Engine: the helper image, and a kernel with nftables, htb and netem."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping
 from typing import Final

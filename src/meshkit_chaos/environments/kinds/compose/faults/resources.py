@@ -3,8 +3,6 @@
 Each fault's limit is a layer. With several layers, the strictest applies.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -4,8 +4,6 @@ Docker assigns the lowest free address at every start, and accepts a fixed addre
 the order of their addresses, and short-lived placeholder containers occupy any lower addresses that are free.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

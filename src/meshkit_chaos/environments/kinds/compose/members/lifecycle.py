@@ -1,7 +1,5 @@
 """Idempotent actions that kill, stop, pause, resume and start containers, with their services' hooks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -4,8 +4,6 @@ The original stays, stopped and renamed, so that a rollback restores it exactly.
 labels and the original's name, because ``compose up`` may remove either container.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final
@@ -74,7 +72,8 @@ class ReplacementContainers:
     async def _create_copy(self, member: str, original: Container) -> Container:
         image, image_id = self._new_images[member]
         defaults = (await self._engine.get(f"/images/{original.facts['Image']}/json") or {}).get("Config") or {}
-        config = without_image_defaults(original, defaults) | {"Image": image, "HostConfig": _with_same_volumes(original)}
+        config = without_image_defaults(original, defaults)
+        config.update(Image=image, HostConfig=_with_same_volumes(original))
         config["Labels"] |= {
             _ORIGINAL_ID: original.id,
             _UPGRADED_BY: self._description.name,

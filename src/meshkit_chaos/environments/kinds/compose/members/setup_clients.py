@@ -1,7 +1,5 @@
 """One-off clients (``once``), which set up the members before a scenario: a Compose service, or a command in a container."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

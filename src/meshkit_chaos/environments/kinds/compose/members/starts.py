@@ -1,7 +1,5 @@
 """Starts a container as it was before: with its addresses, its active network faults, its hooks and its sidecars."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Builds the observed state of members from their containers and Docker's health status."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Collection, Mapping

@@ -1,7 +1,5 @@
 """Prepares both versions of the members, and detects mounts that hide the code in which they differ."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import stat

@@ -1,7 +1,5 @@
 """Builds a Compose project's images from another checkout, and finds the other files that its containers read."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Names the images that a Compose project builds, so that a run neither replaces nor reuses the team's own builds."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import hashlib

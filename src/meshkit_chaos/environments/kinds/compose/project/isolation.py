@@ -4,8 +4,6 @@ Everything that two runs could conflict over is removed: the names of containers
 port numbers. Each container keeps the host names that it has under ``compose up``. For that, each replica becomes a service.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Collection, Mapping

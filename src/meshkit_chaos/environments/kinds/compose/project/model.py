@@ -1,7 +1,5 @@
 """Reads values from a project as ``compose config`` prints it, including the places that can hold credentials."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping
@@ -74,5 +72,5 @@ def _read_text(path: Path) -> str:
     """Return the text of a small regular file, or "". Compose itself reports a file that it needs and cannot read."""
     try:
         return path.read_text(encoding="utf-8-sig") if path.is_file() and path.stat().st_size <= _MAX_FILE_BYTES else ""
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return ""

@@ -3,8 +3,6 @@
 The project is passed to Compose on stdin, because it contains declared secrets, which must not be written to disk.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import json

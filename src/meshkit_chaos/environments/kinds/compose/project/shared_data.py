@@ -1,7 +1,5 @@
 """Finds the places outside a project that its services can write to, and copies them into volumes of the run."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import copy

@@ -3,8 +3,6 @@
 A typical case is the team's own project from the same Compose file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Examines the user's Compose project and the Engine before a run, including the ports of the host that services use."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Warns about what the containers of a running project can lose when they restart, such as a stale bind mount."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path

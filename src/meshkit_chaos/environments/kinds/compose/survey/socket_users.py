@@ -3,8 +3,6 @@
 Such programs select containers by label or image, so they cannot distinguish a run's copy from the team's own stack.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path

@@ -5,8 +5,6 @@ The evidence is instead the current pod's ``podnetworkchaos``, with the receiver
 packets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,13 +1,11 @@
 """The shared context of actions on pods: the namespace, its pods, its Lease, and the labels that identify faults."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import EnvironmentProblem
@@ -23,7 +21,6 @@ from meshkit_chaos.slo import Duration
 
 LABEL_PREFIX: Final = "meshkit-chaos/"
 _READY_WITHIN: Final = Duration(5 * 10**9)
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -151,7 +148,7 @@ async def fail_after(limit: Duration, failure: str, explain: Callable[[], str] =
         raise
 
 
-async def gather_all(awaitables: Iterable[Awaitable[T]]) -> list[T]:
+async def gather_all[T](awaitables: Iterable[Awaitable[T]]) -> list[T]:
     """Like ``asyncio.gather``, but raise a failure only after all awaitables have finished.
 
     This ensures that no injection is still in progress when the revert starts.

@@ -1,7 +1,5 @@
 """Dispatches actions on pods to their implementations, observes the active faults, and reverts them all."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 

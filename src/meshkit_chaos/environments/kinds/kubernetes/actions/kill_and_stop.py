@@ -5,8 +5,6 @@ helper, or Chaos Mesh's ``container-kill``. Kubernetes restarts an exited contai
 an image that cannot start, or a smaller workload.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ The members in one pod share its network, so the rules are built for pods, each 
 not completely installed, or that packets may have escaped, is reported as "LAYER: REASON".
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence

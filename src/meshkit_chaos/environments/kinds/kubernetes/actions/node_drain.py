@@ -1,7 +1,5 @@
 """Cordons the nodes or zones of members, and evicts only those members' pods. A cordon does not expire."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from http import HTTPStatus

@@ -4,8 +4,6 @@ A container's first process cannot be stopped from inside that container. The he
 states, and resumes them when it is deleted or expires.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -4,8 +4,6 @@ The first helper that works is used: an ephemeral container with ``SYS_PTRACE``,
 a pod on the member's node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

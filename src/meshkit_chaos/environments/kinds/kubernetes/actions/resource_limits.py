@@ -8,8 +8,6 @@ If a limit is raised while the container is down, the kubelet leaves the low lim
 show that. A pod whose container was down under a lowered limit is therefore replaced.
 """
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections.abc import Mapping

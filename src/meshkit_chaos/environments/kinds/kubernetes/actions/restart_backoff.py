@@ -5,8 +5,6 @@ delay by the container's image and resources. Lowering the memory request by a f
 skips the delay once, whereas a real crash loop still backs off.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from decimal import Decimal

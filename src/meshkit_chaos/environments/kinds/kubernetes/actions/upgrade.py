@@ -4,8 +4,6 @@ For the latter, a StatefulSet gets the update strategy ``OnDelete``. A Deploymen
 changed. The undo record is an annotation on the workload, because an irreversible upgrade outlasts the run's Lease.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

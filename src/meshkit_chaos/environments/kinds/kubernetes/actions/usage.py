@@ -4,8 +4,6 @@ The kubelet's own metrics are no substitute: they are up to 20 s old, and the ri
 running commands in every pod of the node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

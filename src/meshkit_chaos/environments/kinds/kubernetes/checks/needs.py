@@ -3,8 +3,6 @@
 The generated roles and the preflight check use the same table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import Enum
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Preflight checks that name everything a cluster lacks for a run. They only read, or create with ``dryRun``."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh import build_pod_selector

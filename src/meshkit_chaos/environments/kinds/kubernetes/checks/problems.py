@@ -1,7 +1,5 @@
 """Finds the reasons why a plan cannot run on the members' pods, including their Deployment's strategy."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The risks, warnings and notes of a plan, including pods that would not come back as they were."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 Raises ``ApiRefusal`` with the server's own message, and EnvironmentProblem if the server does not respond.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -3,8 +3,6 @@
 Raises EnvironmentProblem, because credentials are also renewed in the middle of a run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -122,7 +120,7 @@ def build_tls_context(cluster: ClusterEntry, certificate: bytes) -> ssl.SSLConte
     try:
         authority = _read_ca_certificate(cluster).decode()
         tls = ssl.create_default_context(cadata=authority) if authority else httpx2.create_ssl_context()
-        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 requires extensions that older cluster CAs lack
+        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the default requires extensions that older cluster CAs lack
         if cluster.insecure_skip_tls_verify:
             tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         if certificate:
@@ -245,7 +243,7 @@ class ApiConnection:
                 )
             except ImportError:
                 raise EnvironmentProblem("a SOCKS proxy needs the package socksio", hint="pip install socksio") from None
-            except (ValueError, httpx2.InvalidURL):
+            except ValueError, httpx2.InvalidURL:
                 hint = "check `server` and `proxy-url` in the kubeconfig, and HTTPS_PROXY"
                 raise EnvironmentProblem("the address of the cluster or of its proxy is not a valid URL", hint=hint) from None
         return self._clients[certificate, pod]

@@ -4,12 +4,10 @@ The input is the process's environment variables and a context name. The result 
 Raises CannotRun. No message quotes the file, because it holds credentials.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import yaml
@@ -20,7 +18,6 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import CONTEXT
 
 SERVICE_ACCOUNT_DIR: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _CHECK_HINT: Final = "check the file with `kubectl config view`"
-T = TypeVar("T")
 
 
 class ClusterEntry(Struct, frozen=True, kw_only=True, rename="kebab", omit_defaults=True):
@@ -184,7 +181,9 @@ def _without_nulls(value: Any) -> Any:
     return [_without_nulls(child) for child in value] if isinstance(value, list) else value
 
 
-def _find_entry(files: Sequence[tuple[Path, _KubeconfigFile]], section: str, name: str, entry_type: type[T]) -> tuple[T, Path]:
+def _find_entry[T](
+    files: Sequence[tuple[Path, _KubeconfigFile]], section: str, name: str, entry_type: type[T]
+) -> tuple[T, Path]:
     """Return the first cluster, user or context with this name, and the directory that its paths are relative to."""
     entries = [(path, entry) for path, file in files for entry in getattr(file, f"{section}s")]
     for path, entry in entries:

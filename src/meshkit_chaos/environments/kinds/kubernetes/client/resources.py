@@ -1,7 +1,5 @@
 """The Kubernetes resource types that this tool uses, their API paths, and accessors for their JSON objects."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -4,8 +4,6 @@ The first byte of each message is its channel: 0 for data, 1 for errors. Each ch
 caller gets one end of a socket pair, so TLS and other protocols work as on any connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

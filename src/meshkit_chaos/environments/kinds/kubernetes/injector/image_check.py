@@ -3,8 +3,6 @@
 This comes before the first ephemeral container, which would try to pull a wrong image for as long as the member's pod exists.
 """
 
-from __future__ import annotations
-
 import secrets
 import sys
 from collections.abc import Collection, Iterable

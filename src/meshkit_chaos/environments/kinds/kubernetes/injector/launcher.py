@@ -3,8 +3,6 @@
 An ephemeral container cannot be removed from its pod's spec, so as few as possible are added.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

@@ -3,8 +3,6 @@
 The bounds are read from the API server's rejection, so that no role has to allow listing LimitRanges.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from copy import deepcopy

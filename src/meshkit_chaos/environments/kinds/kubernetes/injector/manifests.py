@@ -1,7 +1,5 @@
 """The commands and manifests of the helpers. The admission policies allow exactly these commands."""
 
-from __future__ import annotations
-
 from importlib.resources import files
 from typing import Final
 
@@ -101,7 +99,9 @@ def build_node_helper(metadata: KubeObject, image: str, pod: MemberPod) -> KubeO
 def build_image_check(metadata: KubeObject, image: str, pod: MemberPod, *, queues: bool) -> KubeObject:
     """Return the pod that reports which programs the image lacks and, with ``queues``, which queues the node's kernel lacks."""
     container = _build_container(f"{HELPER_PREFIX}check", image, IMAGE_CHECK_COMMAND)
-    rights = {"user": 0, "capability": "NET_ADMIN"} if queues else {"user": NOBODY_UID, "securityContext": _RESTRICTED}
+    rights: KubeObject = (
+        {"user": 0, "capability": "NET_ADMIN"} if queues else {"user": NOBODY_UID, "securityContext": _RESTRICTED}
+    )
     return build_node_pod(metadata, container, node=pod.node, **_inherited_from(pod) | rights)
 
 

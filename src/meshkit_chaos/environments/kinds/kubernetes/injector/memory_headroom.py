@@ -1,7 +1,5 @@
 """Checks that a pod has room for helpers. They count towards its memory limit, so their start could OOM-kill the member."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

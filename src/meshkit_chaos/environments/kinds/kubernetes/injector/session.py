@@ -4,8 +4,6 @@ A request takes milliseconds, whereas starting a container takes seconds. Severa
 each request has a unique id.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Runs checks and commands against member pods, and opens ports on this machine that lead to them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import defaultdict

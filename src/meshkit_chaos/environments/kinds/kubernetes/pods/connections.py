@@ -4,8 +4,6 @@
 current pod, and reaches Services through a client pod. Any other host is contacted as usual.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Collects Kubernetes' own reasons for what happened to the members' pods during a run, for the report."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Collection of each member's log, its log before the last restart, and its events, before the namespace is deleted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

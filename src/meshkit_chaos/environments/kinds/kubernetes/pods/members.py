@@ -4,8 +4,6 @@ A member is a slot of a workload. A StatefulSet names its pods after their slots
 was first seen in, and a new pod takes a slot that has become free.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

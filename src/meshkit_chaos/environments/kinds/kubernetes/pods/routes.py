@@ -3,8 +3,6 @@
 The choice is made before anything is measured. A member that fails later is never retried by another route.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

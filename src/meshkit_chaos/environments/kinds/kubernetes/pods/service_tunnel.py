@@ -1,7 +1,5 @@
 """The runner's end of the tunnel to the client pod, which carries all connections to Services."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

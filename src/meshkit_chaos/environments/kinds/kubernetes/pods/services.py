@@ -4,8 +4,6 @@ The API server's proxy would choose an endpoint itself. A pod's connections take
 those of real clients, so they also meet endpoints that are added or removed late.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterable

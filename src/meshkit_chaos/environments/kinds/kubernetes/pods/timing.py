@@ -1,7 +1,5 @@
 """When a member's pod restarted, and how long its readiness lags behind the member."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Iterable, Iterator, Mapping

@@ -3,8 +3,6 @@
 Existing connections show nothing, because they outlive a change of certificate.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import ssl
@@ -106,7 +104,7 @@ async def fetch_served_certificate(connect: Connect, host: str, port: int, files
             except ssl.SSLCertVerificationError as error:
                 return ServedCertificate(digest, error.verify_code)
             return ServedCertificate(digest, 0)
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return None
 
 

@@ -4,8 +4,6 @@ The store provides each member's files and the observer's. The original certific
 the ``cryptography`` library and without the runner.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import secrets
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ Only programs that get the time from the C library can be given another time. A 
 Go calls the kernel directly. A program that uses jemalloc reads the time before ``libfaketime`` is ready, and hangs.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Collection, Iterator
 from pathlib import Path
@@ -67,7 +65,7 @@ def resolve_program(command: tuple[str, ...], description: EnvironmentDescriptio
         if binary := binary_name_of(command):
             return folder / render(description.binaries[binary].path, values) / render(command[0].partition("/")[2], values)
         return Path(find_program(command[0], description, values))
-    except (ChaosError, IndexError):
+    except ChaosError, IndexError:
         return None
 
 

@@ -5,8 +5,6 @@ clock never end. The offset therefore moves in steps of about a millisecond. The
 and is found by the environment's marker.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys
@@ -30,7 +28,7 @@ def run_drift_loop(file: ClockFile) -> None:
     while True:
         try:
             shift = file.read_shift()
-        except (OSError, IndexError):
+        except OSError, IndexError:
             return
         if not shift.gains:
             return

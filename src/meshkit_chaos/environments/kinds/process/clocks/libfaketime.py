@@ -4,8 +4,6 @@ A comment on the first line records the requested shift, so that another process
 atomically. Resetting the clock needs no disk space, because a hard link to a file created at the start takes its place.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

@@ -3,8 +3,6 @@
 The launched program proves little: a wrapper may start a static binary, clear the environment or change the user.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re
@@ -24,6 +22,7 @@ from meshkit_chaos.environments.kinds.process.clocks import libfaketime
 from meshkit_chaos.environments.kinds.process.clocks.libfaketime import ClockShift
 from meshkit_chaos.environments.kinds.process.procfs import read_memory_mappings, read_proc_text, status_numbers
 from meshkit_chaos.environments.kinds.process.users import Account, can_reach_path
+lazy from meshkit_chaos.environments.kinds.process.clocks.compatibility import faketime_incompatibility
 
 _OFFSET: Final = re.compile(rb"([+-]\d+)e-9\0")
 """An offset as ``ClockFile`` writes it. libfaketime keeps the text that it read last in a static buffer."""
@@ -108,8 +107,6 @@ def _bypasses_libc(pid: int) -> bool:
 @cache
 def _is_faketime_incompatible(program: Path, _inode: int) -> bool:
     """Return whether ``libfaketime`` cannot affect a program. ``_inode`` only serves as part of the cache key."""
-    from meshkit_chaos.environments.kinds.process.clocks.compatibility import faketime_incompatibility  # noqa: PLC0415  # too heavy for the watchdog's start
-
     return bool(faketime_incompatibility(program))
 
 

@@ -4,8 +4,6 @@ The original files are restored from the environment's data directory. Before an
 them is recorded, so that another process can finish the job after a crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

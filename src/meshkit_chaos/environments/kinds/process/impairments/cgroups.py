@@ -7,8 +7,6 @@ In cgroup v2, a cgroup that limits its children may hold no processes. Before th
 cgroup therefore move into a leaf, beside which the members' cgroups are created. The leaf lasts as long as its parent.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -210,7 +208,7 @@ class MemberCgroup:
         """Return the recorded cgroup if it exists. A recorded path is trusted only if it has this member's cgroup name."""
         try:
             folder, home, version = self._record.read_text(encoding="utf-8").splitlines()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         group = _Cgroup(Path(folder), Path(home), 2 if version == "2" else 1)
         return group if group.folder.name == self._name and group.folder.is_dir() else None

@@ -1,7 +1,5 @@
 """Shift or drift a member's clock: the time that its processes get from the C library."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -3,8 +3,6 @@
 This needs permission to inspect the member's processes, and works in any network namespace. Listening sockets stay open.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -37,7 +35,7 @@ def _iter_sockets(process: MarkedProcess) -> Iterator[socket.socket]:
     """Yield a duplicate of each socket of a process. Each duplicate is closed when the next one is requested."""
     try:
         descriptors = [int(link.name) for link in Path(f"/proc/{process.pid}/fd").iterdir() if _is_socket(link)]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return
     found = read_process_stat(process.pid)
     if found is None or found[1] != process.started:
@@ -45,7 +43,7 @@ def _iter_sockets(process: MarkedProcess) -> Iterator[socket.socket]:
     for descriptor in descriptors:
         try:
             copy = _duplicate_descriptor(process.pid, descriptor)
-        except (ProcessLookupError, FileNotFoundError):
+        except ProcessLookupError, FileNotFoundError:
             return
         except OSError as error:
             if error.errno == errno.EBADF:  # closed in the meantime

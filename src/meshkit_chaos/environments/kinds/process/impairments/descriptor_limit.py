@@ -7,8 +7,6 @@ The kernel gives a new descriptor the lowest free number, and rejects a number t
 descriptor numbers therefore count as free.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import resource
@@ -134,7 +132,7 @@ def _soft_limit(process: MarkedProcess) -> int:
     """Return a process's soft open file limit, or -1 if it is unlimited or cannot be read."""
     try:
         return resource.prlimit(process.pid, resource.RLIMIT_NOFILE)[0]
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return -1
 
 

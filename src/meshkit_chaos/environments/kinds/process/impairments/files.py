@@ -3,8 +3,6 @@
 The member's user may have placed links there. A path that leads through a link raises OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Fill a member's dedicated disk with a file until only a given amount is free. Deleting the file needs no space."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

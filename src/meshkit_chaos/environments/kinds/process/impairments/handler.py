@@ -3,8 +3,6 @@
 A handler keeps no state in memory, so another process can revert the fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

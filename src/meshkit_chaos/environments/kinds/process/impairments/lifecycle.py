@@ -5,8 +5,6 @@ Each fault injection (layer) is first recorded as a small file in the environmen
 is repeated.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
@@ -271,6 +269,6 @@ def _load_layers(state_dir: Path) -> list[Impose]:
     for file in sorted(folder.iterdir(), key=lambda file: file.stat().st_mtime_ns) if folder.exists() else ():
         try:
             found.append(decode(file.read_bytes(), Impose))
-        except (OSError, msgspec.MsgspecError, ValueError):
+        except OSError, msgspec.MsgspecError, ValueError:
             continue
     return found

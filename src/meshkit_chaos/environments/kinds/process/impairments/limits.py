@@ -4,8 +4,6 @@ Memory that a process had before it joined the cgroup stays charged to its old c
 allowance minus that uncharged memory, so a running process and its replacement get the same allowance.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -113,7 +111,7 @@ def _load_limit_record(member: MemberContext) -> tuple[int, int, int, int]:
     """Return the saved CPU quota, the time it was set, and the usage and throttle count then, or zeros if unsaved."""
     try:
         quota, began, used, throttled = map(int, (member.notes / _CPU_LIMIT_RECORD).read_text(encoding="ascii").split())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0, 0, 0, 0
     return quota, began, used, throttled
 

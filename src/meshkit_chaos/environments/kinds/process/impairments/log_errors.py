@@ -1,7 +1,5 @@
 """Count "disk full" and "too many open files" errors in a member's log, because the kernel counts neither."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """The handler for each kind of condition, and the check of whether this machine supports it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason

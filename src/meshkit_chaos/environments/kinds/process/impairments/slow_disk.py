@@ -3,8 +3,6 @@
 The disk is dedicated to the member, so the device's own counters measure the member's I/O.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -158,7 +156,7 @@ def _syscall_device(pid: int, thread: str) -> int | None:
         return Path(f"/proc/{pid}/fd/{int(first, 16)}").stat().st_dev
     except PermissionError:
         return None
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return 0
 
 

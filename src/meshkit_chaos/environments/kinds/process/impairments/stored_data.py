@@ -1,7 +1,5 @@
 """Applies a power loss or file damage to a stopped member."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import hashlib
