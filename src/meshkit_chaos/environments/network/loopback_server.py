@@ -1,4 +1,7 @@
-"""A minimal HTTP/1.1 server on the loopback interface, with optional TLS, for the fake metrics servers."""
+"""A minimal HTTP/1.1 server on the loopback interface, with optional TLS, for the fake metrics servers.
+
+``http.server`` uses threads, whereas these handlers are coroutines on the caller's event loop.
+"""
 
 import asyncio
 import json

@@ -3,6 +3,8 @@
 Frames pass from end to end, so the caller and the service negotiate settings, pings and their shutdown with each other. Two
 things end at the proxy. Headers are decoded and sent without compression, so that a stream can be held back or left out. And
 the proxy tracks the caller's connection window, so that a response that is held back does not stall the others.
+
+``h2`` is not used, because it rejects all frames after a GOAWAY, which would break a graceful shutdown.
 """
 
 from collections import deque

@@ -2,6 +2,8 @@
 
 One round per second is read from ``/proc``. A metric that the kernel does not provide is listed in the round as failed, with
 the reason. Nothing raises, because missing host metrics do not invalidate a run.
+
+``psutil`` is not used, because it has neither pressure stall information nor the time that threads wait for a CPU.
 """
 
 import asyncio

@@ -359,6 +359,7 @@ class GitBranchStore:
 
     def _list_fetched_files(self) -> dict[str, str]:
         """Return the blob ids of the fetched files by name. Raises HistoryProblem if the branch is not a history."""
+        # Git sends all names in one request. Listing only recent directories would take a request for each level.
         listed = self._git.run("ls-tree", "-r", "-z", "--full-tree", _LOCAL_REF).decode("utf-8", "replace")
         found: dict[str, str] = {}
         for line in listed.split("\0")[:-1]:

@@ -3,6 +3,8 @@
 A limit holds for every window, not just on average. Recent requests are counted in slots of a twentieth of the window. A slot
 counts until its end leaves the window, so at most a twentieth of the rate goes unused. All functions run in the caller's
 transaction, and use the database's clock.
+
+A token bucket could let through almost twice the limit in one minute, which GitHub penalises.
 """
 
 from collections.abc import Iterable, Sequence

@@ -72,6 +72,7 @@ class OutboxRow(Struct, frozen=True, kw_only=True):
 
 def lock_outbox(connection: Connection) -> int:
     """Lock the outbox until the transaction ends. Return the database's time at which the lock was acquired."""
+    # A lock per thread would not work: only processing a result shows which threads it affects.
     return writes.lock_outbox(connection)
 
 

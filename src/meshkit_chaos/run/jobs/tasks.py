@@ -2,6 +2,8 @@
 
 Every run has its own process, so the command only has to wait for several at once. Threads would not do: the command forks,
 which is unsafe while another thread holds a lock, and only the main thread receives signals.
+
+With ``asyncio``, every caller would become a coroutine, and the drivers could not start their own event loops.
 """
 
 import contextvars

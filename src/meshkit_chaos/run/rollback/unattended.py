@@ -2,6 +2,8 @@
 
 No lease is held between attempts, so that ``recover`` can run first. Progress is written to the environment's quarantine note,
 which ``env status`` shows.
+
+``tenacity`` is not used, because it reads the system's clock, and tests retry for hours in virtual time.
 """
 
 import asyncio

@@ -2,6 +2,8 @@
 
 The first byte of each message is its channel: 0 for data, 1 for errors. Each channel starts with the two-byte port number. The
 caller gets one end of a socket pair, so TLS and other protocols work as on any connection.
+
+``AsyncClient.websocket`` is not used, because it discards the body of a rejection, which shows whether the pod is gone.
 """
 
 import asyncio

@@ -2,6 +2,8 @@
 
 The store provides each member's files and the observer's. The original certificates stay there, so they can be restored without
 the ``cryptography`` library and without the runner.
+
+A run never needs an operator's private key. The ``openssl`` command is not used, because it differs between machines.
 """
 
 import ipaddress
