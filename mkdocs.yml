@@ -15,7 +15,7 @@ markdown_extensions:
   - toc: {permalink: true}
 
 nav:
-  - Get started: [index.md, start/first-verdict.md, start/troubleshooting.md]
+  - Get started: [index.md, start/install.md, start/first-verdict.md, start/own-system.md, start/nightly.md, start/gate.md, start/troubleshooting.md]
   - Describe your system: [systems/environments.md, systems/compose-quickstart.md, systems/containers.md, systems/kubernetes.md, systems/binaries.md]
   - Write experiments: [experiments/scenarios.md, experiments/faults.md, experiments/network.md, experiments/request-faults.md, experiments/upgrades.md]
   - Measure: [measure/measuring.md, measure/queries.md, measure/prometheus.md, measure/consistency.md, measure/request-load.md, measure/verdicts.md]
@@ -41,3 +41,4 @@ nav:
       - reference/journal.md
       - reference/python.md
   - Background: [background/glossary.md, background/accuracy.md, background/design-choices.md, background/compatibility.md]
+  - Development: [development/testing.md, development/extending.md]

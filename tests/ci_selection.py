@@ -57,7 +57,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "dashboard/test_dashboard_browser_interaction.py::test_everything_is_reached_by_tab": 1,
     "dashboard/test_dashboard_browser_interaction.py::test_forced_colours_and_reduced_motion_are_supported": 2,
     "dashboard/test_dashboard_browser_interaction.py::test_print_layout_shows_only_content": 1,
-    "docs/test_docs_run.py::test_documented_lab_commands_print_documented_output": ("docs/start/first-verdict.md",),
+    "docs/test_docs_run.py::test_documented_lab_commands_print_documented_output": ("README.md",),
     "environments/binaries/test_native_corpus.py::test_embedded_interpreter_is_its_own_class": 0,
     "environments/binaries/test_native_corpus.py::test_macos_program_is_recognised_and_rejected_on_linux": 0,
     "environments/cluster/test_cluster_crashes.py::test_faults_expire_or_are_recovered": 1,

@@ -79,7 +79,7 @@ def _stub(module: str, name: str) -> str:
 def _class_lines(name: str, node: ast.ClassDef, value: type) -> Iterator[str]:
     """Yield a class with its public members, and those that it inherits from classes that have no entry of their own."""
     bases = ", ".join(map(ast.unparse, node.bases))
-    yield f"class {name}({bases}):" if bases else f"class {name}:"
+    yield f"class {name}{_type_parameters(node)}{f'({bases})' if bases else ''}:"
     listed = {name for module in PUBLIC_MODULES for name in public_names(module)}
     members: dict[str, ast.stmt] = {}
     for base in value.__mro__:
@@ -94,10 +94,14 @@ def _class_lines(name: str, node: ast.ClassDef, value: type) -> Iterator[str]:
     yield textwrap.indent("\n".join(filter(None, lines)) or "...", "    ")
 
 
+def _type_parameters(node: ast.ClassDef | _Function) -> str:
+    return f"[{', '.join(map(ast.unparse, node.type_params))}]" if node.type_params else ""
+
+
 def _function(node: _Function, *, whole: bool) -> str:
     marks = [name for name in map(ast.unparse, node.decorator_list) if name.endswith(("property", "method", "contextmanager"))]
     keyword = "async def" if isinstance(node, ast.AsyncFunctionDef) else "def"
-    head = f"{keyword} {node.name}({ast.unparse(node.args)}) -> {ast.unparse(node.returns)}:"
+    head = f"{keyword} {node.name}{_type_parameters(node)}({ast.unparse(node.args)}) -> {ast.unparse(node.returns)}:"
     docstring = textwrap.indent(_docstring(node, whole=whole), "    ")
     return "".join(f"@{mark}\n" for mark in marks) + (f"{head}\n{docstring}" if docstring else f"{head} ...")
 

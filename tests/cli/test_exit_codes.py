@@ -316,6 +316,8 @@ def test_simulated_demo_exits_with_0(tmp_path: Path) -> None:
     ended = command("demo", "--simulated", "--out", tmp_path / "results")
     assert ended.code == 0, ended.err
     assert "SIMULATED" in ended.err
+    assert "exit 1" not in ended.out
+    assert ended.out.splitlines()[-1].startswith("Next:")
     verdicts = {
         one["scenario"]: one["verdict"] for one in json.loads((tmp_path / "results" / "verdict.json").read_bytes())["scenarios"]
     }

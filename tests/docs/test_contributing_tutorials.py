@@ -1,4 +1,4 @@
-"""Follows "Adding a page to the dashboard" and "Adding a channel" from CONTRIBUTING.md in a copy of the package."""
+"""Follows the examples of CONTRIBUTING.md and of "Extend the project" in a copy of the package."""
 
 import json
 import os
@@ -8,17 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from documentation import ROOT, Page
+from documentation import DOCS, ROOT, Page
 
-OWNERS_PAGE_PROGRAM = """
-from gate_builders import NOW, make_history, make_result
-from meshkit_chaos.base.clock import ManualClock
-from meshkit_chaos.dashboard.router import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
-
-held, settings = make_history(make_result("pass", owner="team-a")), DashboardSettings(project="m")
-print(Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page("owners.html"))
-"""
 ROUTES = """
 version: 1
 project: mesh
@@ -59,10 +50,10 @@ def walked(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of the package with every file and diff of the tutorials applied."""
     copy = tmp_path_factory.mktemp("walked")
     shutil.copytree(ROOT / "src", copy / "src", ignore=shutil.ignore_patterns("__pycache__"))
-    for block in Page(ROOT / "CONTRIBUTING.md").blocks():
+    for block in (*Page(ROOT / "CONTRIBUTING.md").blocks(), *Page(DOCS / "development/extending.md").blocks()):
         if block.file:
             file = copy / block.file
-            file.parent.mkdir(exist_ok=True)
+            file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text(
                 apply_diff(file.read_text(encoding="utf-8"), block.text) if block.language == "diff" else block.text
             )
@@ -80,10 +71,9 @@ def run_against_copy(program: str, *, walked: Path, worlds: str) -> str:
 
 
 def test_page_tutorial_adds_a_working_page(walked: Path) -> None:
-    """The dashboard has the new page with its data, and a link to it."""
-    page = run_against_copy(OWNERS_PAGE_PROGRAM, walked=walked, worlds="gate")
-    assert "<li>team-a: 1</li>" in page
-    assert '<a href="owners.html" aria-current="page">Owners</a>' in page
+    """The test that the example prints passes."""
+    test = (walked / "tests/dashboard/test_owners_page.py").read_text()
+    run_against_copy(f"{test}\ntest_owners_page_counts_scenarios()", walked=walked, worlds="gate")
 
 
 def test_channel_tutorial_adds_a_working_channel(walked: Path) -> None:

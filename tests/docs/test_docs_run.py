@@ -16,12 +16,17 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from documentation import Block, Page, list_doc_pages
+from documentation import DOCS, Block, Page, list_doc_pages
 
 from meshkit_chaos.environments.kinds.process.specs import lab_folder
 
+PROJECT_PAGES = [Page(DOCS / "start" / name) for name in ("own-system.md", "nightly.md", "gate.md")]
+"""The pages that build one project together, in their order."""
+
 RUNNABLE_PAGES = [
-    page for page in list_doc_pages() if any(block.language == "console" and not block.slow for block in page.blocks())
+    page
+    for page in list_doc_pages()
+    if page not in PROJECT_PAGES and any(block.language == "console" and not block.slow for block in page.blocks())
 ]
 LAB_PAGES = [page for page in RUNNABLE_PAGES if any(block.lab for block in page.blocks())]
 ALWAYS_RUN_PAGES = {"docs/start/first-verdict.md"}
@@ -56,7 +61,7 @@ def run_page_commands(page: Page, folder: Path, *, lab: bool, slow: bool = False
         shutil.copytree(page.path.parent, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target"))
     steps: list[ConsoleCommand] = []
     for block in page.blocks():
-        if block.language in ("yaml", "json", "clojure") and block.file:
+        if block.language in ("yaml", "json", "clojure", "python") and block.file:
             (folder / block.file).write_text(block.text, encoding="utf-8")
         if block.language == "console" and block.lab is lab and block.slow is slow:
             steps += parse_console_block(block)
@@ -89,7 +94,7 @@ def run_in_one_shell(commands: list[str], folder: Path, *, timeout: int = 300) -
     environment = {
         **os.environ,
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-        "MESHKIT_CHAOS_STATE": str(folder / "state"),
+        "MESHKIT_CHAOS_STATE": str(folder / "chaos-state"),
         "LC_ALL": "C",
         "PYTHONIOENCODING": "utf-8",
         "COLUMNS": "140",
@@ -120,6 +125,17 @@ def test_documented_commands_print_documented_output(page: Page, tmp_path: Path)
 def test_documented_lab_commands_print_documented_output(page: Page, tmp_path: Path) -> None:
     """Every console block marked ``lab`` prints what the page shows, on real etcd processes."""
     run_page_commands(page, tmp_path, lab=True)
+
+
+@pytest.mark.lab
+@pytest.mark.slow
+def test_a_new_user_gets_to_a_gate_that_blocks_a_regression(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The pages of the new user's path work one after the other in one repository, on real processes."""
+    for role in ("AUTHOR", "COMMITTER"):
+        monkeypatch.setenv(f"GIT_{role}_NAME", "Ann")
+        monkeypatch.setenv(f"GIT_{role}_EMAIL", "ann@example.org")
+    for page in PROJECT_PAGES:
+        run_page_commands(page, tmp_path, lab=False)
 
 
 def test_the_tutorial_is_run() -> None:

@@ -23,7 +23,7 @@ from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reas
 EXAMPLE = ROOT / "examples" / "plugin"
 BLOCKS = [
     *(block for block in Page(DOCS / "python/plugins.md").blocks() if block.file),
-    *(block for block in Page(ROOT / "CONTRIBUTING.md").blocks() if block.file == "test_my_fault.py"),
+    *(block for block in Page(DOCS / "development/extending.md").blocks() if block.file == "test_my_fault.py"),
 ]
 CLUSTER = f"""
 version: 1
@@ -102,7 +102,7 @@ def test_the_guides_fault_runs_and_its_channel_reports_the_result():
 @pytest.mark.slow
 @pytest.mark.lab
 def test_the_guides_fault_passes_the_conformance_kit():
-    """The test file is the one in CONTRIBUTING.md."""
+    """The test file is the one in "Extend the project"."""
     Path("my-cluster.yaml").write_text(CLUSTER)
     assert "4 passed" in run("test_my_fault.py", module="pytest").stdout
 

@@ -94,6 +94,13 @@ class ProgressFormatter:
         return f"{(entry.t - self._started_at) / 1e9:6.1f}s {sign} {description.word:<10} {description.text}".rstrip()
 
 
+def format_scenario_lines(invocation: InvocationVerdict, *, colour: bool, width: int) -> list[str]:
+    """Return the lines with each scenario's verdict, most urgent first, between blank lines."""
+    ordered = sorted(invocation.scenarios, key=lambda repetition: URGENCY[repetition.verdict])
+    rows = [_build_row(repetition, invocation=invocation) for repetition in ordered]
+    return ["", *_format_table(rows, width=max(width, _MIN_WIDTH), colour=colour), *([""] if rows else [])]
+
+
 def format_verdict_table(
     invocation: InvocationVerdict, *, colour: bool, width: int, reports: Sequence[tuple[str, str]] = (), recover: str = ""
 ) -> str:
@@ -102,9 +109,7 @@ def format_verdict_table(
     ``reports``: the name and path of each report that was written. ``recover``: the command that restores a dirty environment.
     """
     columns = max(width, _MIN_WIDTH)
-    ordered = sorted(invocation.scenarios, key=lambda repetition: URGENCY[repetition.verdict])
-    rows = [_build_row(repetition, invocation=invocation) for repetition in ordered]
-    lines = ["", *_format_table(rows, width=columns, colour=colour), *([""] if rows else [])]
+    lines = format_scenario_lines(invocation, colour=colour, width=width)
     lines += _wrap(
         f"{VERDICT_SYMBOLS[invocation.verdict]} {VERDICT_LABELS[invocation.verdict]}: {one_line(invocation.sentence)}",
         width=columns,

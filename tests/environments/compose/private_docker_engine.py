@@ -55,7 +55,7 @@ class PrivateEngine:
     def started(cls) -> Iterator[PrivateEngine]:
         """Run an Engine with the basic images during the block, or skip the test."""
         if os.getuid() or not all(map(find_program, cls.programs)):
-            pytest.skip(f"needs root and {', '.join(cls.programs)}; CONTRIBUTING.md says how to install them")
+            pytest.skip(f"needs root and {', '.join(cls.programs)}; .ci/run installs them")
         engine = cls(Path(tempfile.mkdtemp(prefix="engine-", dir=os.environ.get("MESHKIT_CHAOS_ENGINE_IN"))))
         try:
             engine.start()

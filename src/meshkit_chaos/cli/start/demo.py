@@ -14,13 +14,15 @@ import msgspec
 
 from meshkit_chaos.authoring.demo_history.generator import generate_history
 from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.base.escaping import one_line
 from meshkit_chaos.base.files import make_folders
 from meshkit_chaos.base.logs import logger
-from meshkit_chaos.cli.options import FORMAT, format_json
+from meshkit_chaos.cli.options import FORMAT, format_json, print_or_discard, should_use_colour, terminal_width
 from meshkit_chaos.cli.running.run import print_verdict
 from meshkit_chaos.environments.kinds.process.specs import lab_folder
 from meshkit_chaos.environments.sampling.machine_load import MACHINE_VARIABLE
-from meshkit_chaos.report.files import report_results
+from meshkit_chaos.report.console import format_scenario_lines
+from meshkit_chaos.report.files import ReportedResults, report_results
 from meshkit_chaos.run.campaign import Campaign
 from meshkit_chaos.run.execute import (
     choose_results_directory,
@@ -35,7 +37,6 @@ from meshkit_chaos.scenario.environment.model import EnvironmentDescription, Sim
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 from meshkit_chaos.scenario.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.slo.json_codec import decode
-from meshkit_chaos.verdict.results import Results
 
 EXIT_UNEXPECTED_VERDICT: Final = 1
 
@@ -101,8 +102,7 @@ def demo_command(
                     stop_reason=signals.stop_reason,
                 )
                 execute_campaign(campaign)
-        reported = report_results(target)
-        return _check_expected_verdicts(reported.results, expected, print_verdict(reported, output_format=form))
+        return _print_outcome(report_results(target), expected, output_format=form)
 
 
 def _generate_demo_history(folder: Path, *, nights: int, today: datetime | None, output_format: str) -> int:
@@ -159,21 +159,27 @@ def as_simulated(description: EnvironmentDescription) -> EnvironmentDescription:
     )
 
 
-def _check_expected_verdicts(results: Results, expected: dict[str, str], run_exit_code: int) -> int:
-    """Return the demo's exit code: 0 if every scenario has the expected verdict, and 1 otherwise.
-
-    If the environment was left dirty, return ``run_exit_code`` instead.
-    """
-    actual = {scenario.scenario: scenario.verdict for scenario in results.verdict.scenarios}
-    if results.verdict.environment == "dirty":
-        return run_exit_code
-    if actual == expected:
-        logger.info(
-            "demo: every scenario had the expected verdict, including the one that is meant to fail: exit 0 (`run` would "
-            "exit with code 1)"
-        )
+def _print_outcome(reported: ReportedResults, expected: dict[str, str], *, output_format: str) -> int:
+    """Print the verdicts, and return 0 if they are the expected ones, 1 if not, and the code of ``run`` if dirty."""
+    verdict = reported.results.verdict
+    actual = {scenario.scenario: scenario.verdict for scenario in verdict.scenarios}
+    if verdict.environment == "dirty":
+        return print_verdict(reported, output_format=output_format)
+    if actual != expected:
+        print_verdict(reported, output_format=output_format)
+        for name, wanted in expected.items():
+            if actual.get(name) != wanted:
+                logger.warning(f"demo: {name} is {actual.get(name, 'missing')}, expected {wanted}")
+        return EXIT_UNEXPECTED_VERDICT
+    if output_format == "json":
+        print_verdict(reported, output_format=output_format)
         return 0
-    for name, wanted in expected.items():
-        if actual.get(name) != wanted:
-            logger.warning(f"demo: {name} is {actual.get(name, 'missing')}, expected {wanted}")
-    return EXIT_UNEXPECTED_VERDICT
+    # The summary of `run` is left out, because it would report the intended failure as "Fail" and "exit 1".
+    lines = format_scenario_lines(verdict, colour=should_use_colour(), width=terminal_width())
+    lines += [
+        "The demo succeeded: three scenarios passed, and the one that is meant to fail was caught.",
+        f"Report: {one_line(str(reported.out / 'report.html'))}",
+        "Next:   meshkit-chaos init my-chaos && cd my-chaos && meshkit-chaos run",
+    ]
+    print_or_discard("\n".join(lines) + "\n")
+    return 0
