@@ -28,6 +28,7 @@ nav:
       - reference/grammar.md
       - reference/faults.md
       - reference/rules.md
+      - reference/pipeline-rules.md
       - reference/promql.md
       - reference/project.md
       - reference/gate.md
@@ -38,6 +39,7 @@ nav:
       - reference/overrides.md
       - reference/release-comparison.md
       - reference/notification-rules.md
+      - reference/metrics.md
       - reference/journal.md
       - reference/python.md
   - Background: [background/glossary.md, background/accuracy.md, background/design-choices.md, background/compatibility.md]

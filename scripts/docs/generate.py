@@ -22,6 +22,7 @@ from noise_page import notifications_page
 from python_page import python_page
 
 from meshkit_chaos.base import errors
+from meshkit_chaos.ci.pipelines.checks.rules import RULES as PIPELINE_RULES
 from meshkit_chaos.cli.app import cli
 from meshkit_chaos.faults import CATALOGUE, Fault, LinkPolicy, PacketCounts, actions
 from meshkit_chaos.gate.output.data import decision_schema_json
@@ -170,7 +171,7 @@ The verdict is computed only from the journal and the metric samples that the ru
 * Sample blocks are stored in `samples/`. A block's name is the first 32 hex digits of its SHA-256, and is recorded in
   `samples.flushed`.
 * Samples from the source `(machine)` describe the [load on the machine](../measure/measuring.md#run-on-a-busy-machine)
-  that runs the members. Older readers ignore them.
+  that runs the members.
 """
 
 
@@ -382,6 +383,13 @@ def _instead() -> list[tuple[str, str]]:
     return [(name, supported_subset.function_hint(name)) for name in known]
 
 
+def pipeline_rules_page() -> str:
+    """Every rule of ``pipelines check``, with its reason."""
+    rows = [f"| {rule.id} | `{rule.name}` | {_cell(rule.reason)} |" for rule in PIPELINE_RULES.values()]
+    opening = "[`pipelines check`](../automate/ci-check.md) reports these problems.\n"
+    return "\n".join([_MADE, "# Pipeline rules\n", opening, _table("| id | name | what goes wrong |", rows)])
+
+
 def exit_codes_page() -> str:
     """The codes, and which error ends with which."""
     rows = [_error(kind) for kind in _descendants(errors.ChaosError)]
@@ -466,6 +474,7 @@ PAGES: Final[dict[str, Callable[[], str | bytes]]] = {
     "reference/grammar.md": grammar_reference,
     "reference/journal.md": journal_page,
     "reference/notify.md": notify_reference,
+    "reference/pipeline-rules.md": pipeline_rules_page,
     "reference/promql.md": promql_page,
     "reference/python.md": python_page,
     "reference/rules.md": rules_reference,

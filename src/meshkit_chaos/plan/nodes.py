@@ -81,7 +81,7 @@ class Capabilities(Struct, frozen=True, kw_only=True):
     """What an environment offers to the planner: its members, roles and supported actions (``levers``).
 
     ``tells_identity`` is whether a replaced member process can be detected. ``conditions`` are the actions that impose a
-    lasting state, such as a resource limit. They are listed apart from ``levers``, so that older versions that do not know them
+    lasting state, such as a resource limit. They are listed apart from ``levers``, so that a reader that does not know them
     can still read the rest.
     """
 

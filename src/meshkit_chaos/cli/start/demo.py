@@ -3,6 +3,7 @@
 import importlib.resources
 import os
 import shlex
+import shutil
 import sys
 from contextlib import closing
 from datetime import UTC, datetime
@@ -176,10 +177,11 @@ def _print_outcome(reported: ReportedResults, expected: dict[str, str], *, outpu
         return 0
     # The summary of `run` is left out, because it would report the intended failure as "Fail" and "exit 1".
     lines = format_scenario_lines(verdict, colour=should_use_colour(), width=terminal_width())
+    program = "meshkit-chaos" if shutil.which("meshkit-chaos") else f"{shlex.quote(sys.executable)} -m meshkit_chaos"
     lines += [
         "The demo succeeded: three scenarios passed, and the one that is meant to fail was caught.",
         f"Report: {one_line(str(reported.out / 'report.html'))}",
-        "Next:   meshkit-chaos init my-chaos && cd my-chaos && meshkit-chaos run",
+        f"Next:   {program} init my-chaos",
     ]
     print_or_discard("\n".join(lines) + "\n")
     return 0

@@ -133,7 +133,8 @@ class ServeText(StrictModel):
         "The percentile that `latency` limits.", default=_PERCENTILE, examples=[99.9]
     )
     during: ObservedPhase | None = optional_key(
-        "Evaluate only the requests that are sent in this phase. The default is the run from the baseline to its end.",
+        "Evaluate only the requests that are sent in this phase, and for `hold` also those that are in progress when it "
+        "starts. The default is the run from the baseline to its end.",
         examples=["hold"],
     )
     id: Identifier | None = optional_key(
