@@ -1,7 +1,8 @@
 """The right verdict of an objective, computed from the true timeline of a run.
 
 This module imports nothing from the product. It restates the rules of ``docs/measure/measuring.md`` and
-``docs/reference/evaluation.md`` for continuous time, without samples. All times are seconds on one clock.
+``docs/reference/evaluation.md`` for continuous time, without samples. It also covers edge cases that those pages leave out.
+All times are seconds on one clock.
 """
 
 import math

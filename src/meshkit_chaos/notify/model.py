@@ -76,13 +76,14 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     Later decisions read the other fields. ``causes``: the recurring failures that it reports, the thread's own first.
     ``episode``: how often the thread's failure has started (from 1). ``turn``: its position in the episode (from 0). ``as_of``:
     the time of the gate decision that it reports (wall-clock ns; 0 for other notifications). ``branch``: the git branch under
-    which its causes are reported (see ``decisions.branches``), or None if they have no branch or an earlier version
-    created it. ``build``: for a gate decision, the commit date and the test time, which order builds. ``area``: the project's
-    namespace in a history that several projects share; empty for the first project, and for notifications from earlier
-    versions. ``project``: the project's name in the routes file; empty for notifications from earlier versions.
+    which its causes are reported (see ``decisions.branches``), or None if they have no branch. ``build``: for a gate decision,
+    the commit date and the test time, which order builds. ``area``: the project's namespace in a history that several projects
+    share; empty for the first project. ``project``: the project's name in the routes file.
     ``gate_branch``: for a gate decision, a hash of its policy and branch; empty if the branch is unknown.
     ``environments``: the listed environment that it reports on, then the project's others; empty if they share the thread.
     ``clusters``: the failing clusters that it names.
+
+    A stored notification may lack ``branch``, ``area`` or ``project``. The field is then None or empty.
     """
 
     key: str
