@@ -110,7 +110,8 @@ def test_a_query_that_could_not_have_seen_the_fault_does_not_pass(indicator, bas
         (MEMBER_DOWN, RULES.replace("10s", "soon"), "'soon' is not a duration"),
         (MEMBER_DOWN, "version: 1\n", "no `groups`"),
         (MEMBER_DOWN, "groups: [{rules: [{alert: X}]}]", "`expr`"),
-        (MEMBER_DOWN, "[" * 100_000, "nests deeper"),
+        (MEMBER_DOWN, "[" * 100 + "]" * 100, "nests deeper"),
+        (MEMBER_DOWN, "[" * 100_000, "rules.yaml"),
         (MEMBER_DOWN, "a: {{ .Values.x }}: [", "rules.yaml"),
         (MEMBER_DOWN, RULES.replace("instance:up", "instance_up"), "put a colon"),
         (MEMBER_DOWN, RULES.replace("instance:up == 0", "max({__name__=~'instance:.*'}) == 0"), "selects instance:up"),
@@ -120,7 +121,7 @@ def test_a_query_that_could_not_have_seen_the_fault_does_not_pass(indicator, bas
         (MEMBER_DOWN, RULES.replace("page", "'{{ $value }}'"), "restarts `for`"),
         ("{promql: sum(up), good: '> 0', for: 1m}", RULES, "`for` needs `alert`"),
     ],
-    ids=range(16),
+    ids=range(17),
 )
 def test_lint_names_what_is_wrong_with_a_rule(indicator, rules, message):
     """Each mistake gives one error."""
