@@ -46,7 +46,9 @@ def run_and_decide(commit: str, *options: str, out: str = "results/1") -> dict[s
 def test_a_known_failure_does_not_block_and_is_named(objectives: tuple[str, ...]) -> None:
     """The gate opens, also if the failure had an injection window, and every format names the failure with its reason."""
     commit = commit_files(POLICY + KNOWN, *objectives)
-    assert run_and_decide(commit, "--spread", "2s")["open"]
+    decision = run_and_decide(commit, "--spread", "2s")
+    assert decision["open"]
+    assert "0 passed, 1 with a known failure" in decision["sentence"]
     for form in ("text", "markdown", "junit", "json"):
         assert NOTE in run_gate_check("--format", form, subject=commit).out.replace("\\", "")
 

@@ -50,7 +50,8 @@ def _lint_known_failures(policy: Policy, defined: Sequence[DefinedScenario], *, 
             at.child(number, "scenario").report("MC309", message, hint=at.suggest(known.scenario, ids))
         elif known.objective not in names:
             message = f"{known.scenario} has no objective {known.objective!r} that counts towards its verdict"
-            at.child(number, "objective").report("MC309", message, hint=at.suggest(known.objective, names))
+            hint = at.suggest(known.objective, names) or f"its objectives are {format_list(names)}"
+            at.child(number, "objective").report("MC309", message, hint=hint)
 
 
 def _lint_invariants(policy: Policy, defined: Sequence[DefinedScenario], *, at: Location) -> None:

@@ -126,7 +126,7 @@ def _plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: st
     return Retest(
         checkout=git.checkout,
         commit=git.build,
-        branch=git.source.branch,
+        branch=git.source.branch or ("" if git.source.base == git.build else "unmerged"),
         file=file,
         origin=chosen[0].where,
         is_self_contained=all(defined.commit == git.build for defined in git.required.defined),

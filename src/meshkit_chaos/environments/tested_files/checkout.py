@@ -86,7 +86,7 @@ class Retest:
     checkout: Checkout
     commit: str
     branch: str
-    """The protected branch that contains the commit, or empty."""
+    """The run's ``branch`` label. If empty, the run counts for the default branch."""
     file: str
     scenarios: tuple[str, ...]
     origin: str

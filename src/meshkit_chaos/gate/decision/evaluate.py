@@ -3,7 +3,7 @@
 The rules are in ``docs/reference/gate-rules.md``. No step changes the input of another.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from msgspec import structs
@@ -12,7 +12,7 @@ from meshkit_chaos.base.formatting import format_count, format_list
 from meshkit_chaos.gate.decision.advice import advise
 from meshkit_chaos.gate.decision.cases import Case, Outcome, gather_cases
 from meshkit_chaos.gate.decision.limits import hold_to_limits
-from meshkit_chaos.gate.decision.notes import note_case, note_decision
+from meshkit_chaos.gate.decision.notes import find_scenarios_with_known_failures, note_case, note_decision
 from meshkit_chaos.gate.decision.policy_checks import check_policy, check_selection, policy_item
 from meshkit_chaos.gate.decision.recent_failures import RecentFailures
 from meshkit_chaos.gate.decision.table import decide_case
@@ -76,7 +76,7 @@ def evaluate_gate(sources: Sources, overrides: Overrides, *, checked: Iterable[S
     return Decision(
         open=exit_code == OPEN,
         exit_code=exit_code,
-        sentence=_summarise(items),
+        sentence=_summarise(items, find_scenarios_with_known_failures(sources)),
         at=sources.now,
         subject={key: value for key, value in subject.pairs.items() if not (subject.inferred and key == "commit")},
         digests={**subject.members, **{f"file-{number}": digest for number, digest in enumerate(subject.digests, 1)}},
@@ -191,7 +191,7 @@ def _exit_code(items: Sequence[Item]) -> int:
     return OPEN if not blocking else BLOCKED if any(item.code in FAILURE_CODES for item in blocking) else UNPROVEN
 
 
-def _summarise(items: Sequence[Item]) -> str:
+def _summarise(items: Sequence[Item], with_known_failures: Collection[str] = ()) -> str:
     """Summarise the items in one sentence. A scenario that several requirements select is counted once, at its worst."""
     best_first = sorted(items, key=lambda item: (item.code not in PASSING_CODES, item.code == "waived"))
     required = list({item.scenario: item for item in best_first if item.mode == "blocking" and item.scenario}.values())
@@ -200,9 +200,10 @@ def _summarise(items: Sequence[Item]) -> str:
     total = format_count(len(required), "required scenario")
     if not (blocking := [item for item in items if item.blocks]):
         waived = sum(item.code == "waived" for item in required)
-        return (
-            total + (f": {len(required) - waived} passed, {waived} accepted by override" if waived else " passed") + simulated
-        )
+        known = sum(item.code != "waived" and item.scenario in with_known_failures for item in required)
+        exceptions = [f"{waived} accepted by override"] * bool(waived) + [f"{known} with a known failure"] * bool(known)
+        passed = f": {len(required) - waived - known} passed, {', '.join(exceptions)}" if exceptions else " passed"
+        return total + passed + simulated
     urgent = sorted(blocking, key=lambda item: (item.code not in FAILURE_CODES, not item.scenario))
     good = sum(item.code in PASSING_CODES for item in required)
     return f"{format_list(dict.fromkeys(map(_summarise_item, urgent)))}; {good} of {total} passed{simulated}"

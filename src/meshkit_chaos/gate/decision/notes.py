@@ -7,6 +7,7 @@ from meshkit_chaos.base.formatting import format_count, format_list, format_shar
 from meshkit_chaos.gate.decision.cases import Case, Outcome
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.model import PASSING_CODES, Item
+from meshkit_chaos.gate.policy.model import KnownFailure
 from meshkit_chaos.gate.policy.selection import is_simulated_result
 
 
@@ -72,6 +73,16 @@ def _note_options(cases: Sequence[Case]) -> Iterator[str]:
                 yield from [f"{case.scenario} ran with {', '.join(options)}"] * bool(options)
 
 
+def find_scenarios_with_known_failures(sources: Sources) -> set[str]:
+    """Return the scenarios in which this build missed an objective that the policy lists as a known failure."""
+    return {known.scenario for known in sources.policy.known_failures if _was_missed(known, sources)}
+
+
+def _was_missed(known: KnownFailure, sources: Sources) -> bool:
+    results = (one for one in sources.candidates if one.scenario == known.scenario and sources.subject.tested_by(one))
+    return any(run.details and known.objective in run.details.missed for result in results for run in result.runs)
+
+
 def _note_known_failures(sources: Sources) -> Iterator[str]:
     for known in sources.policy.known_failures:
         name = f"{known.scenario}, {known.objective}"
@@ -79,7 +90,7 @@ def _note_known_failures(sources: Sources) -> Iterator[str]:
         runs = [run for result in results if result.objectives.get(known.objective, "pass") != "pass" for run in result.runs]
         if any(run.details is None for run in runs):
             yield f"the known failure {name} still counts, because an earlier version indexed it; run `history rebuild`"
-        elif any(run.details and known.objective in run.details.missed for result in results for run in result.runs):
+        elif _was_missed(known, sources):
             yield f"ignored the known failure {name}: {known.reason}"
         elif results and all(one.objectives and known.objective not in one.objectives for one in results):
             yield f"the known failure {name} has no effect, because the scenario has no such objective"

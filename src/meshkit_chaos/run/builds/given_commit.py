@@ -56,7 +56,7 @@ def in_given_build(request: RunRequest, retest: Retest, *, out: Path) -> Iterato
     target, here = request.target, retest.checkout
     given = here.name_of(target.environment) if target.environment and is_file_name(target.environment) else ""
     history = target.locking.history if ":" in target.locking.history else str(Path(target.locking.history).absolute())
-    labels = {"commit": retest.commit, "branch": retest.branch or "unmerged"} | request.build.labels
+    labels = {"commit": retest.commit, "branch": retest.branch} | request.build.labels
     logger.info(f"testing commit {retest.commit[:12]} with the scenarios {retest.origin}")
     if not request.build.deployed:
         _reject_foreign_binaries(retest)
