@@ -1,7 +1,7 @@
 """Runs the commands in the manual, and checks that they print what the manual shows.
 
 In a ``console`` block, commands start with ``$ `` and are followed by fragments that their output must contain in order. The
-tutorial shows whole outputs, with ``…`` for omissions. A data block with ``file=NAME`` is saved first. All blocks of a page
+tutorial shows whole outputs. ``…`` marks an omission. A data block with ``file=NAME`` is saved first. All blocks of a page
 share a directory. ``console lab`` blocks need a real etcd. ``console slow`` blocks take long, and are run by
 ``test_dashboard_walk.py``.
 """
@@ -74,7 +74,7 @@ def run_page_commands(page: Page, folder: Path, *, lab: bool, slow: bool = False
             )
             continue
         position = 0
-        for fragment in (line.strip() for line in step.expected):
+        for fragment in (part.strip() for line in step.expected for part in line.split("…")):
             found = output.find(fragment, position)
             assert found >= 0, f"{page.name}: `{step.command}` did not say {fragment!r} (in this place):\n{output}"
             position = found + len(fragment)

@@ -177,11 +177,12 @@ def _print_outcome(reported: ReportedResults, expected: dict[str, str], *, outpu
         return 0
     # The summary of `run` is left out, because it would report the intended failure as "Fail" and "exit 1".
     lines = format_scenario_lines(verdict, colour=should_use_colour(), width=terminal_width())
-    program = "meshkit-chaos" if shutil.which("meshkit-chaos") else f"{shlex.quote(sys.executable)} -m meshkit_chaos"
+    activate = Path(sys.prefix, "bin/activate")  # `make demo` does not activate its virtual environment
+    prefix = f". {shlex.quote(str(activate))} && " if activate.exists() and not shutil.which("meshkit-chaos") else ""
     lines += [
         "The demo succeeded: three scenarios passed, and the one that is meant to fail was caught.",
         f"Report: {one_line(str(reported.out / 'report.html'))}",
-        f"Next:   {program} init my-chaos",
+        f"Next:   {prefix}meshkit-chaos init ~/my-chaos",
     ]
     print_or_discard("\n".join(lines) + "\n")
     return 0
