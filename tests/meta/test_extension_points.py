@@ -155,7 +155,7 @@ def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path,
     assert {read_definition(Path(file).read_bytes(), path=file).platform for file in files} == {name}
     assert run(["pipelines", "check", *files]) == 0
     assert set(map(Path, files)) <= {path for pattern in platform.file_patterns for path in Path().glob(pattern)}
-    assert any(f"pipelines init {name}" in page.read_text() for page in ROOT.glob("docs/ci*.md"))
+    assert any(f"pipelines init {name}" in page.read_text() for page in ROOT.glob("docs/automate/ci*.md"))
 
 
 @pytest.mark.parametrize("name", PLATFORMS)

@@ -82,6 +82,7 @@ for function_name in ("stat", "lstat", "readlink"):
 access = os.access
 os.access = lambda path, *arguments, **options: not LINUX_FOLDERS.match(str(path)) and access(path, *arguments, **options)
 sys.addaudithook(audit)
+del sys.platform  # optimised bytecode would read this entry, and skip the property
 sys.__class__ = OtherSys
 if PLATFORM == "darwin":
     linux = os.uname()
