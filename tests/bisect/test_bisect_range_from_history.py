@@ -172,6 +172,16 @@ def test_bisect_names_the_commit_of_a_failure_that_it_does_not_search(tmp_path, 
     assert f"not part of this search: b at {bad[:10]}" in command("bisect").err
 
 
+def test_bisect_prefers_a_failure_that_the_checkout_contains():
+    """The first scenario failed only on a commit of another branch."""
+    elsewhere = structs.replace(make_nightly_result(0, "x", "f" * 40, "feature"), scenario="other", severity="critical")
+    history = MemoryHistory(scenarios=[elsewhere, make_nightly_result(1, "x", "a" * 40, "main")])
+    found = find_recorded_failures(
+        history, scenarios=["other", "killed"], environment_class="lab", branch=None, list_ancestors=lambda _: ["a" * 40]
+    )
+    assert [failure.failed.scenario for failure in found] == ["killed", "other"]
+
+
 def test_a_good_commit_is_not_paired_with_a_failure_on_another_branch(tmp_path, monkeypatch):
     """The search ends at HEAD instead, which here is the good commit itself."""
     start_repository(tmp_path, monkeypatch)

@@ -168,9 +168,9 @@ def test_a_branch_named_like_the_start_of_its_hash_is_resolved(tmp_path, monkeyp
     assert gate_decision(build)["open"]
 
 
-@pytest.mark.parametrize(("build", "label"), [("main", None), ("feature", "unmerged")])
+@pytest.mark.parametrize(("build", "label"), [("main", "main"), ("feature", "unmerged")])
 def test_a_given_build_is_unmerged_only_if_the_policy_branch_lacks_it(tmp_path, monkeypatch, build, label):
-    """The policy's ref is a local branch, whose name the gate does not know."""
+    """The policy's ref is a local branch."""
     start_repository(tmp_path, monkeypatch)
     git("checkout", "-q", "-b", "feature")
     git("commit", "-q", "--allow-empty", "-m", "change")

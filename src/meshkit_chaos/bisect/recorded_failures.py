@@ -56,7 +56,7 @@ def find_recorded_failures(
     branch: str | None,
     list_ancestors: AncestorLookup = lambda _: (),
 ) -> list[RecordedFailure]:
-    """Return the newest failure of each scenario that has failed, most severe first.
+    """Return the newest failure of each scenario that has failed: those in the checkout's history first, then by severity.
 
     If ``branch`` is None, each scenario uses the branch of its newest failure.
     """
@@ -67,7 +67,8 @@ def find_recorded_failures(
         for name in scenarios
         if (failure := _analyze_failure(_load_results(reader, structs.replace(query, scenarios=(name,))), list_ancestors))
     ]
-    return sorted(found, key=lambda failure: -_SEVERITIES.index(failure.failed.severity))
+    places = _place_among_ancestors([failure.failed for failure in found], "HEAD", list_ancestors)
+    return sorted(found, key=lambda one: (one.failed.subject["commit"] not in places, -_SEVERITIES.index(one.failed.severity)))
 
 
 def _load_results(reader: HistoryReader, query: ResultQuery) -> list[PastScenario]:

@@ -126,7 +126,7 @@ def _plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: st
     return Retest(
         checkout=git.checkout,
         commit=git.build,
-        branch=git.source.branch or ("" if git.source.base == git.build else "unmerged"),
+        branch=_choose_branch_label(git),
         file=file,
         origin=chosen[0].where,
         is_self_contained=all(defined.commit == git.build for defined in git.required.defined),
@@ -135,6 +135,14 @@ def _plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: st
         files={name: data for name, data in files.items() if data != git.checkout.read(git.build, name)},
         description=description,
     )
+
+
+def _choose_branch_label(git: GitScenarios) -> str:
+    """Return the protected branch that has the build, or ``unmerged``, so that its results are not taken for that branch's."""
+    source = git.source
+    if source.branch or source.base != git.build:
+        return source.branch or "unmerged"
+    return source.ref if git.checkout.resolve(f"refs/heads/{source.ref}") else ""
 
 
 def _merge_environment(

@@ -205,7 +205,7 @@ def _summarise(items: Sequence[Item], with_known_failures: Collection[str] = ())
         passed = f": {len(required) - waived - known} passed, {', '.join(exceptions)}" if exceptions else " passed"
         return total + passed + simulated
     urgent = sorted(blocking, key=lambda item: (item.code not in FAILURE_CODES, not item.scenario))
-    good = sum(item.code in PASSING_CODES for item in required)
+    good = sum(item.code in PASSING_CODES and item.scenario not in with_known_failures for item in required)
     return f"{format_list(dict.fromkeys(map(_summarise_item, urgent)))}; {good} of {total} passed{simulated}"
 
 
