@@ -29,8 +29,10 @@ DEPENDENCY_STEPS = {
     f"under-{kind}-of-a-dependency": f"- fault: {kind}\n  target: {{dependency: bus}}\n  hold: 1500ms"
     for kind in ("kill", "pause", "partition")
 }
+_MISSING_ACTIONS = {"drain-node", "roll-out", "select-version", "proxy-fault"}  # other tests interrupt upgrades and proxies
+FAULTS = {kind: fault for kind, fault in CATALOGUE.items() if not _MISSING_ACTIONS & {*fault.pulls}}
 SCOPE = DisruptionScope(
-    scenarios=(*(f"under-{kind}" for kind in CATALOGUE if not CATALOGUE[kind].drains), *CHILD_PROCESS_STEPS, *DEPENDENCY_STEPS),
+    scenarios=(*(f"under-{kind}" for kind in FAULTS), *CHILD_PROCESS_STEPS, *DEPENDENCY_STEPS),
     whole_s=7.0,
     lines=50,
 )
@@ -53,11 +55,7 @@ SUPERVISOR_COMMAND = """command:
 
 def build_fault_scenarios() -> str:
     """Return one scenario per kind of fault, built from its own example so that new kinds are covered too."""
-    examples = {
-        f"under-{kind}": re.sub(r"hold: [0-9]+s", "hold: 1500ms", fault.example)
-        for kind, fault in CATALOGUE.items()
-        if not fault.drains and kind != "upgrade"  # test_lab_upgrades.py has the second version
-    }
+    examples = {f"under-{kind}": re.sub(r"hold: [0-9]+s", "hold: 1500ms", fault.example) for kind, fault in FAULTS.items()}
     return "".join(
         f"  - id: {name}\n    title: Struck while it is {name.replace('-', ' ')}\n    timeout: 60s\n"
         f"    blast_radius: {{members: 3}}\n    steps:\n{_indented(step)}"

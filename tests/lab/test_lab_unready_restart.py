@@ -30,8 +30,8 @@ HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
     [
         ("time.sleep(600)", "all", "1s", "fail", KILL),
         ("time.sleep(1); sys.exit(1)", "all", "1s", "fail", KILL),
-        ("time.sleep(600)", "all", "30s", "inconclusive", KILL),
-        ("time.sleep(600)", "any", "1s", "inconclusive", KILL),
+        ("time.sleep(600)", "all", "30s", "fail", KILL),
+        ("time.sleep(600)", "any", "1s", "fail", KILL),
         ("time.sleep(600)", "all", "1s", "fail", {"fault": "restart"}),
         ("time.sleep(2); sys.exit(1)", "all", "1s", "fail", {"fault": "restart"}),
         ("time.sleep(600)", "any", "1s", "fail", {"fault": "restart"}),
