@@ -95,7 +95,9 @@ def test_healthy_stand_in_meets_its_blocking_objectives(
         assert findings[CERTAIN_FAILURES[scenario]]["verdict"] == "fail"
 
 
-@pytest.mark.parametrize("bug", [*REGRESSIONS, *FAULTS])
+@pytest.mark.parametrize(
+    "bug", [pytest.param(bug, marks=[pytest.mark.punctual] * (bug == "late-step-down")) for bug in (*REGRESSIONS, *FAULTS)]
+)
 def test_bug_fails_a_blocking_objective(meshkit: Sandbox, bug: str) -> None:
     """Each regression fails the objective that the README names for it, and each other bug the one that covers it."""
     assert len(REGRESSIONS) == 6
