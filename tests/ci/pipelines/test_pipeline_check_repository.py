@@ -460,7 +460,7 @@ CHECKOUT = f"steps:\n      - {{uses: 'actions/checkout@{'a' * 40}', with: {{ref:
         (RELEASE, "'true'", "true", ["error MP104"]),
         (NIGHTLY, "(ci report.*)", r"\1\n        if: needs.chaos.result == 'success'", ["error MP105"]),
         (NIGHTLY, "(pattern: chaos-results.*)", r"\1\n        if: needs.chaos.result != 'failure'", ["error MP105"]),
-        (NIGHTLY, r"(ci recover\n.*)", r"\1 && job.status == 'success'", ["error MP105"]),
+        (NIGHTLY, r"(ci recover.*\n.*)", r"\1 && job.status == 'success'", ["error MP105"]),
         (NIGHTLY, "meshkit-chaos ci report", "echo", ["error MP102"]),
         (NIGHTLY, "jobs:", "concurrency: nightly\njobs:", ["error MP112"]),
         (NIGHTLY, "chaos-tell, queue: max", "chaos-tell, cancel-in-progress: true", ["error MP112"]),

@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import zipapp
 from collections.abc import Callable
 from pathlib import Path
@@ -167,19 +168,25 @@ def test_native_code_beside_a_framework_dependent_application_is_native(tmp_path
     assert [told for told in facts.evidence if "next to it" in told] == list(facts.evidence[-2:])
 
 
-def build_with_pyinstaller(folder: Path) -> Path:
+def run_python_packager(package: str, *options: str, folder: Path) -> None:
+    """Package a script with the system's Python, because packagers need a shared libpython, which not every build has."""
+    require_package(package)
+    require_tool("cc")
+    if not any(Path("/usr/include").glob("python3*/Python.h")):
+        pytest.skip("python3-dev is not installed")
     (folder / "hello.py").write_text(SCRIPT)
-    run_compiler(require_tool("pyinstaller"), "--onefile", "--log-level", "ERROR", "hello.py", folder=folder)
+    # -Og is quicker to compile; with -O0 it does not link
+    variables = {**os.environ, "PYTHONPATH": sysconfig.get_path("purelib"), "CCFLAGS": "-Og"}
+    run_compiler("/usr/bin/python3", "-m", package, *options, "hello.py", folder=folder, env=variables)
+
+
+def build_with_pyinstaller(folder: Path) -> Path:
+    run_python_packager("PyInstaller", "--onefile", "--log-level", "ERROR", folder=folder)
     return folder / "dist" / "hello"
 
 
 def build_with_nuitka(folder: Path) -> Path:
-    require_package("nuitka")
-    require_tool("cc")
-    (folder / "hello.py").write_text(SCRIPT)
-    options = ("--mode=accelerated", "--jobs=1", "--lto=no", "--static-libpython=no", "--assume-yes-for-downloads")
-    unoptimised = {**os.environ, "CCFLAGS": "-Og"}  # quicker to compile; with -O0 it does not link
-    run_compiler(sys.executable, "-m", "nuitka", *options, "hello.py", folder=folder, env=unoptimised)
+    run_python_packager("nuitka", "--mode=accelerated", "--jobs=1", "--lto=no", "--static-libpython=no", folder=folder)
     return folder / "hello.bin"
 
 

@@ -38,7 +38,9 @@ def find_share_errors(outage: SyntheticOutage, found: Finding) -> Iterator[str]:
     between = outage.spacing + outage.longest + (outage.rule_every if outage.shape in {"rule", "kept"} else 0)
     if not seen and outage.bad > between:
         yield f"it was bad for {outage.bad}, and nobody saw it"
-    if share is not None and seen and outage.shape != "errors" and not share.least <= outage.bad <= share.most:
+    # A rule can skip the whole outage, while an unknown sample elsewhere makes `most` positive.
+    skipped = share is not None and outage.shape in {"rule", "kept"} and not share.bad and outage.bad <= between
+    if share is not None and seen and not skipped and outage.shape != "errors" and not share.least <= outage.bad <= share.most:
         yield f"it was bad for {outage.bad}, and not from {share.least} to {share.most}"
     if found.verdict == "pass" and not outage.looked:
         yield "a pass, and nobody looked"
