@@ -12,6 +12,8 @@ from meshkit_chaos.environments.proxy.active_faults import ActiveFault, DelayLin
 
 MAX_HELD_BYTES: Final = 2**20
 """How much is held back for one socket before the proxy stops reading from it."""
+_READ_BUFFER: Final = memoryview(bytearray(256 * 1024))
+"""Shared by all connections. Without it, asyncio maps this much memory for each read, which triples the cost of a request."""
 
 
 class End(Enum):
@@ -26,7 +28,7 @@ def reset_on_close(sock: socket.socket) -> None:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
-class Side(asyncio.Protocol):
+class Side(asyncio.BufferedProtocol):
     """One of the two sockets of a connection. What it reads goes to ``on_data`` and ``on_end``, which a protocol replaces."""
 
     peer: Side
@@ -53,7 +55,12 @@ class Side(asyncio.Protocol):
         for item in early:
             self._receive(item)
 
-    def data_received(self, data: bytes) -> None:
+    def get_buffer(self, sizehint: int) -> memoryview:
+        del sizehint
+        return _READ_BUFFER
+
+    def buffer_updated(self, nbytes: int) -> None:
+        data = _READ_BUFFER[:nbytes].tobytes()
         if self._state.on_connections or self.delay_next or self.line.items or self._early is not None:
             self._receive(data)
         else:
