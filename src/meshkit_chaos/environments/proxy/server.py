@@ -127,7 +127,7 @@ class Proxy:
         is_plain = error.errno in errno.errorcode and not isinstance(error, ssl.SSLError)
         self._unreachable = os.strerror(error.errno or 0).lower() if is_plain else str(error) or "it did not respond"
 
-    async def _connect(self, protocol: asyncio.Protocol, best: str) -> asyncio.Transport:
+    async def _connect(self, protocol: asyncio.BaseProtocol, best: str) -> asyncio.Transport:
         assert self._address is not None
         loop = asyncio.get_running_loop()
         transport, _ = await loop.create_connection(lambda: protocol, *self._address, ssl=self._as_client.get(best))
