@@ -97,7 +97,8 @@ def test_a_proxy_that_dies_gives_no_verdict(shop: Sandbox) -> None:
     os.kill(next(process.pid for process in shop.alive() if "proxy.server" in process.words), signal.SIGKILL)
     run.ended(within=240)
     assert run.verdict().verdict in {"invalid", "inconclusive"}
-    assert "the proxy of api is not running" in run.said()
+    # either the check of the fault's effect or the request counter notices it first
+    assert "the fault is not active in the proxy" in run.said() or "the proxy of api is not running" in run.said()
 
 
 @NIGHTLY

@@ -21,7 +21,8 @@ dependencies: [{name: api, ports: {web: 8080}}]
 proxies: {api: {protocol: http}}
 """
 POLL = (
-    "while :; do if wget -qO /dev/null http://$API/hostname; then touch /etc/ok; else rm -f /etc/ok; fi; %s usleep 100000; done"
+    "while :; do if timeout 1 wget -qO /dev/null http://$API/hostname; "  # a killed container may leave a request hanging
+    "then touch /etc/ok; else rm -f /etc/ok; fi; %s usleep 100000; done"
 )
 INDICATORS = """
   reaches-api: {probe: {http: {url: "http://${member.host}:8080/ok"}, timeout: 2s}}
