@@ -67,6 +67,7 @@ def test_the_starter_scenario_for_a_service_covers_the_restart(namespace, start_
     assert system.run("run", "service-survives-crash", KUBECONFIG=str(namespace.kubeconfig)) == code, system.output
 
 
+@pytest.mark.usefixtures("whole_cluster")  # a drain cordons a node
 @pytest.mark.parametrize(
     ("scenario", "is_sound"), [("echo-rollout", True), ("echo-rollout", False), ("echo-drained", True), ("echo-drained", False)]
 )
