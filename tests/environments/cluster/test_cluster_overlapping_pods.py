@@ -25,6 +25,7 @@ INDICATORS = {
 }
 
 
+@pytest.mark.usefixtures("whole_cluster")  # a drain cordons a node
 @pytest.mark.parametrize("broken", ["", "yes"])
 @pytest.mark.parametrize(
     ("fault", "reach", "ready_after_s"),
@@ -78,6 +79,7 @@ def test_the_old_pod_does_not_recover_for_the_new_one(namespace, delay, init_del
     assert ("terminating pod" in system.output) == (verdict != "pass")
 
 
+@pytest.mark.usefixtures("whole_cluster")  # a drain cordons a node
 def test_counters_are_followed_when_several_pods_are_replaced_together(namespace):
     """Each pod counts three errors at its start. No handover may count them again, or lose them."""
     member = container()

@@ -132,6 +132,7 @@ def test_from_a_kubeconfig_to_a_true_verdict(namespace: Namespace, tmp_path: Pat
 
 
 @pytest.mark.nightly
+@pytest.mark.usefixtures("whole_cluster")  # a drain cordons a node
 def test_starter_scenarios_pass(namespace: Namespace, tmp_path: Path) -> None:
     """A misspelt name gets a hint, and a healthy Deployment with Kubernetes' default timings passes all starter scenarios."""
     namespace.apply(WEB)

@@ -107,7 +107,8 @@ def test_a_starter_scenario_measures_the_health_check(corner: Sandbox, check: st
     run = corner.start("run", "--tag=smoke", "--out=out", cwd=file.parent)
     assert run.ended(within=200) == code, run.said() + run.printed()
     (verdict,) = (json.loads(one.read_text()) for one in file.parent.glob("out/runs/*/*/verdict.json"))
-    assert [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"] == ["recover-all-ready"] * code
+    expected = ["verify-all-ready"] * (unhealthy_s == 9999) + ["recover-all-ready"] * code
+    assert [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"] == expected
 
 
 @pytest.mark.nightly
