@@ -198,15 +198,15 @@ def _summarise(items: Sequence[Item], with_known_failures: Collection[str] = ())
     count = sum(item.simulated and item.code != "other-class" for item in required)
     simulated = "" if not count else ", simulated" if count == len(required) else f", {count} of them simulated"
     total = format_count(len(required), "required scenario")
+    accepted = [item for item in required if item.code in PASSING_CODES]
+    waived = sum(item.code == "waived" for item in accepted)
+    known = sum(item.code != "waived" and item.scenario in with_known_failures for item in accepted)
+    passed = len(accepted) - waived - known
+    others = f", {waived} accepted by override" * bool(waived) + f", {known} with a known failure" * bool(known)
     if not (blocking := [item for item in items if item.blocks]):
-        waived = sum(item.code == "waived" for item in required)
-        known = sum(item.code != "waived" and item.scenario in with_known_failures for item in required)
-        exceptions = [f"{waived} accepted by override"] * bool(waived) + [f"{known} with a known failure"] * bool(known)
-        passed = f": {len(required) - waived - known} passed, {', '.join(exceptions)}" if exceptions else " passed"
-        return total + passed + simulated
+        return f"{total}{f': {passed}' if others else ''} passed{others}{simulated}"
     urgent = sorted(blocking, key=lambda item: (item.code not in FAILURE_CODES, not item.scenario))
-    good = sum(item.code in PASSING_CODES and item.scenario not in with_known_failures for item in required)
-    return f"{format_list(dict.fromkeys(map(_summarise_item, urgent)))}; {good} of {total} passed{simulated}"
+    return f"{format_list(dict.fromkeys(map(_summarise_item, urgent)))}; {passed} of {total} passed{others}{simulated}"
 
 
 def _summarise_item(item: Item) -> str:
