@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,6 +11,7 @@ import pytest
 from history_builder import downgrade_schema
 
 from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.history.index import database as database_module
 from meshkit_chaos.history.index.database import open_sqlite
 from meshkit_chaos.history.index.reader import IndexReader
 
@@ -55,7 +57,7 @@ def test_read_during_a_write_is_rejected(index: Path) -> None:
     database.close()
 
 
-def test_older_read_only_history_is_rejected_with_a_hint(index: Path) -> None:
+def test_older_read_only_history_is_rejected_with_a_hint(index: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """An older index cannot be migrated in place, but a copy can."""
     database = open_sqlite(index)
     with database.writing() as connection:
@@ -64,7 +66,9 @@ def test_older_read_only_history_is_rejected_with_a_hint(index: Path) -> None:
     copy = index.parent / "writable" / index.name
     copy.parent.mkdir()
     copy.write_bytes(index.read_bytes())
-    open_sqlite(copy).close()  # also imports the migrations, which the other user may be unable to read
+    open_sqlite(copy).close()  # also imports the libraries, which the other user may be unable to read
+    shutil.copytree(Path(database_module.__file__).with_name("migrations"), index.with_name("migrations"))
+    monkeypatch.setattr(database_module, "__file__", str(index))  # the checkout may be private, too
     with without_write_access(index), pytest.raises(HistoryProblem, match="may not upgrade it") as raised:
         open_sqlite(index)
     assert "copy its directory" in raised.value.hint
