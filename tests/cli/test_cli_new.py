@@ -57,7 +57,7 @@ def test_a_new_scenario_is_green(tmp_path: Path, golden) -> None:
                 "--slo",
                 "one-leader within 8s of the revert",
                 "--slo",
-                "writes within 9s",
+                "writes within 9s of the revert",
                 "--hold",
                 "4s",
             ),
@@ -205,6 +205,14 @@ def test_objective_without_failing_test_is_reported() -> None:
     assert "could not generate a test" in ended.err
     assert command("test").code == 0
     assert command("test", "--strict").code == 1
+
+
+@pytest.mark.slow
+def test_scenario_that_cannot_pass_is_reported_with_the_reason() -> None:
+    """Without a quorum, writes recover only after the revert, which shows no convergence."""
+    ended = run_new_command("no-quorum", "--fault", "kill", "--target", "count=2", "--slo", "writes within 9s", "--hold", "4s")
+    assert ended.code == 0, ended
+    assert "not before the fault was reverted" in ended.err
 
 
 def test_baseline_only_objective_is_rejected(golden) -> None:

@@ -89,10 +89,10 @@ def write_with_tests(file: Path, text: str, scenario: Scenario, description: Env
     logger.info(f"{file}: scenario {scenario.id} added")
     if test_text is not None:
         logger.info(f"{tests}: {format_count(len(proposal.tests), 'test')} added; run with: meshkit-chaos test {tests}")
-    if not proposal.passes:
+    if proposal.obstacle:
         logger.warning(
-            f"{tests}: could not generate a test in which {scenario.id} passes; write its tests by hand, with the series "
-            "that it queries"
+            f"{tests}: could not generate a test in which {scenario.id} passes; change the scenario, or write its tests by "
+            f"hand. On a healthy simulated system: {proposal.obstacle}"
         )
     elif proposal.never_failed:
         logger.warning(

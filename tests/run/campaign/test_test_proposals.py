@@ -48,7 +48,7 @@ def test_proposed_tests_pass(tmp_path: Path, name: str) -> None:
     """The tests proposed for the demo's scenarios pass, and make every objective fail that can fail."""
     scenario = load_demo_scenario(name)
     proposal = propose_tests(scenario, load_demo_environment(), folder=tmp_path / "tried")
-    assert proposal.passes
+    assert not proposal.obstacle
     items = "".join(f"  {line}\n" for item in proposal.tests for line in item.splitlines())
     loaded = load_tests(
         f"version: 1\nscenarios: x\ntests:\n{items}".encode(), path="t.yaml", environment=load_demo_environment()
@@ -65,13 +65,14 @@ def test_proposed_tests_pass(tmp_path: Path, name: str) -> None:
 def test_no_tests_are_proposed_if_the_scenario_never_passes(tmp_path: Path) -> None:
     """A scenario that passes under none of the tried behaviours gets no tests."""
     proposal = propose_tests(load_demo_scenario("leader-back-in-half-a-second"), load_demo_environment(), folder=tmp_path)
-    assert proposal.passes
+    assert not proposal.obstacle
     blind = propose_tests(
         make_scenario("{promql: max(up), good: '== 1'}", "{converge: a, within: 5s}"),
         load_demo_environment(),
         folder=tmp_path / "b",
     )
-    assert (blind.tests, blind.passes, blind.never_failed) == ((), False, ("converge-a",))
+    assert (blind.tests, blind.never_failed) == ((), ("converge-a",))
+    assert blind.obstacle
 
 
 def test_shared_series_are_not_repeated_in_proposals(tmp_path: Path) -> None:
@@ -92,5 +93,5 @@ def test_tests_are_proposed_for_an_alert(alert: str, tmp_path: Path) -> None:
     proposal = propose_tests(
         make_scenario(f"{{alert: '{alert}'}}", "{converge: a, within: 5s}"), load_demo_environment(), folder=tmp_path
     )
-    assert proposal.passes
+    assert not proposal.obstacle
     assert not proposal.never_failed

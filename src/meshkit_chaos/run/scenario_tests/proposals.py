@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, assert_never, cast
 
-from meshkit_chaos.run.scenario_tests.runner import ScenarioTestResult, run_scenario_test
+from meshkit_chaos.run.scenario_tests.runner import ScenarioTestResult, deciding_sentence, run_scenario_test
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.model import FaultStep, Scenario
 from meshkit_chaos.scenario.testing.loading import load_tests
@@ -27,13 +27,13 @@ _LATE_FACTOR: Final = 2  # this multiple of a limit is certainly too late
 class ProposedTests:
     """The tests that are proposed for one scenario.
 
-    ``tests`` holds the items of the ``tests`` list as unindented YAML. ``passes`` is whether a passing test was found.
-    ``never_failed`` lists the objectives for which no failing test was found.
+    ``tests`` holds the items of the ``tests`` list as unindented YAML. ``never_failed`` lists the objectives for which no
+    failing test was found. If no passing test was found, ``obstacle`` is why the scenario does not pass on a healthy system.
     """
 
     tests: tuple[str, ...]
-    passes: bool
     never_failed: tuple[str, ...]
+    obstacle: str = ""
 
 
 def propose_tests(
@@ -46,7 +46,8 @@ def propose_tests(
     """
     simulator = _WorldSimulator(scenario, description, folder, shared or {})
     exported = {name for text in (shared or {}).get("series", {}) for name in promql.parse(text).metric_names}
-    for series in _series_candidates(scenario, frozenset(exported)):
+    candidates = tuple(_series_candidates(scenario, frozenset(exported)))
+    for series in candidates:
         passing = next(
             (text for text in _passing_world_candidates(scenario, series) if simulator.has_verdict(text, "pass")), None
         )
@@ -55,8 +56,9 @@ def propose_tests(
         failing = dict(_find_failing_worlds(simulator, scenario, series))
         missed = tuple(name for name in _required_objective_ids(scenario) if name not in failing)
         tests = [simulator.format_test(passing, "pass"), *(_format_failing_tests(simulator, failing))]
-        return ProposedTests(tests=tuple(tests), passes=True, never_failed=missed)
-    return ProposedTests(tests=(), passes=False, never_failed=_required_objective_ids(scenario))
+        return ProposedTests(tests=tuple(tests), never_failed=missed)
+    healthy = simulator.run(_format_world("", candidates[0])).verdict
+    return ProposedTests(tests=(), never_failed=_required_objective_ids(scenario), obstacle=deciding_sentence(healthy))
 
 
 def _required_objective_ids(scenario: Scenario) -> tuple[str, ...]:
