@@ -51,8 +51,9 @@ class TruePrometheus:
             for _, end in system.troubles(kind, name, system.now()):
                 await asyncio.sleep(end - system.now())
         series: dict[Labels, list[tuple[int, float]]] = {}
+        selected = set(re.findall(r"[\w:]+", selector))
         for metric, labels, instant, value in self._samples(*((at - self._ahead) / 1e9 for at in (window.start, window.end))):
-            if re.search(rf"(?<![\w:]){metric}(?![\w:])", selector):
+            if metric in selected:
                 series.setdefault(make_labels(metric, labels), []).append((round(instant * 1000) * _MS + self._ahead, value))
         return FetchResult(series=tuple(RawSeries(labels, *zip(*samples, strict=True)) for labels, samples in series.items()))
 
