@@ -49,7 +49,7 @@ def test_a_workload_through_a_service_finds_lost_writes(namespace, limited):
         both if limited else step("restart"), scenario={"objectives": [{"consistent": "numbers"}]}, file=file, ready=ping
     )
     assert system.run("run", "--allow-writes") == 1 + limited, system.output
-    assert ("failure of the system: pod echo-0: meshkit-chaos replaced it and emptied" in system.output) == limited
+    assert ("excused, because pod echo-0: meshkit-chaos replaced it and emptied" in system.output) == limited
     assert "lost" in system.output
     system.assert_nothing_left()
 

@@ -39,7 +39,7 @@ tests:
   - name: the node that thaws gives one stale answer, which is only the known failure
     scenario: leader-frozen
     world: {leader back after: 4s, two leaders: {after: revert, for: 100ms}}
-    expect: {verdict: pass, objective: no-second-leader}
+    expect: {objectives: {no-second-leader: pass}} # `consistent-lease` fails whenever a client sees that answer
   - name: the node that thaws leads on for 600 ms beside the new leader
     scenario: leader-frozen
     world: {leader back after: 4s, two leaders: {after: revert, for: 600ms}}
