@@ -1,5 +1,7 @@
 """Tests for the file that holds a member's clock offset: shifts add up, and a reset works on a full disk."""
 
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -38,3 +40,21 @@ def test_clock_is_reset_on_a_full_disk(tmp_path: Path, fill: str) -> None:
             assert file.path.read_text(encoding="ascii") == "+0\n"
     finally:
         disk.close()
+
+
+def test_reset_works_after_a_race_with_the_drift_process(tmp_path: Path) -> None:
+    """The drift process may write a step during a reset, which must not spoil the next reset."""
+    file = ClockFile(tmp_path)
+    file.create()
+
+    def drift() -> None:
+        for _ in range(500):
+            with contextlib.suppress(OSError):
+                file.move(ClockShift(since=1, gains=SECOND // 5), now=SECOND)
+
+    with ThreadPoolExecutor() as pool:
+        drifting = pool.submit(drift)
+        while not drifting.done():
+            file.reset()
+    file.reset()
+    assert file.read_shift() == ClockShift()

@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 
 
 _ZERO_OFFSET: Final = "+0\n"
-_FILE, _ALWAYS_RIGHT, _NEXT, _EVER = "clock", "right", "next", "moved"
+_FILE, _ALWAYS_RIGHT, _EVER = "clock", "right", "moved"
+_NEXT_SHIFT, _NEXT_RESET = "next-shift", "next-reset"
+"""Staged files. With one name for both, the drift process could write through a reset's hard link to the zero-offset file."""
 _READABLE: Final = 0o644
 """A member may run as another user."""
 
@@ -88,8 +90,7 @@ class ClockFile:
         The offset has no fraction, because the decimal separator depends on the member's locale.
         """
         (self._folder / _EVER).touch()
-        staged = self._folder / _NEXT
-        staged.unlink(missing_ok=True)  # it may be a hard link to the zero-offset file
+        staged = self._folder / _NEXT_SHIFT
         comment = f"# {shift.since} {shift.ahead} {shift.gains} {shift.steps}"
         staged.write_text(f"{comment}\n{shift.at(now):+d}e-9\n", encoding="ascii")
         staged.chmod(_READABLE)
@@ -97,7 +98,7 @@ class ClockFile:
 
     def reset(self) -> None:
         """Set the clock offset back to zero, in a way that works on a full disk."""
-        staged = self._folder / _NEXT
+        staged = self._folder / _NEXT_RESET
         staged.unlink(missing_ok=True)
         try:
             os.link(self._folder / _ALWAYS_RIGHT, staged)
