@@ -28,6 +28,10 @@ def serve() -> None:
     connection, _ = LISTENER.accept()
     with connection:
         connection.settimeout(1)
+        if connection.recv(1, socket.MSG_PEEK) == b"G":
+            connection.recv(MEGABYTE)
+            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\nConnection: close\r\n\r\nbusy")
+            return
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(os.environ["CERT"], os.environ["KEY"])
         with contextlib.suppress(OSError):
@@ -69,6 +73,13 @@ def gossip() -> None:
             DATAGRAMS.sendto(b"x" * 200, (peer, port))
 
 
+def call_proxy() -> None:
+    host, port = os.environ["PROXY"].split(":")
+    with socket.create_connection((host, int(port)), timeout=1) as connection:
+        connection.sendall(b"GET / HTTP/1.1\r\nHost: member\r\n\r\n")
+        connection.recv(MEGABYTE)
+
+
 def keep_child() -> None:
     FIRST_CHILD.wait()
     subprocess.run(CHILD, check=False)
@@ -86,4 +97,6 @@ def forever(work: Callable[[], None], pause: float) -> None:
 for job, every in ((sync, 0.05), (fill, 0.2), (cache, 0.15), (open_files, 0.2), (gossip, 0.05), (keep_child, 0.1)):
     if job is gossip or PEERS[0] == HOST:  # only the first member is a target
         threading.Thread(target=forever, args=(job, every), daemon=True).start()
+if "PROXY" in os.environ and PEERS[0] != HOST:
+    threading.Thread(target=forever, args=(call_proxy, 0.05), daemon=True).start()
 forever(serve, 0.001)

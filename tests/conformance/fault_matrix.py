@@ -33,6 +33,9 @@ PARAMETERS: dict[str, dict[str, ParameterValue]] = {
     "corruption": {"share": "50%"},
     "duplication": {"share": "50%"},
     "bandwidth": {"rate": "16kbit"},
+    "request-delay": {"delay": "400ms"},
+    "request-error": {"status": 503, "share": "80%"},
+    "response-cut": {"share": "80%"},
 }
 _POLL_INTERVAL_S = 0.25
 _MAX_EXTRA_POLLS = 80
@@ -129,6 +132,12 @@ def fault_pair_sequences(among: Iterable[Variant]) -> Iterator[Sequence]:
             yield Sequence(f"{b} inside {a}", (a.step("a"), b.brief("b"), {"revert": "a"}), unproved=frozenset({"b"}))
         if b.lasts:
             yield Sequence(f"{b} outlasts {a}", (a.step("a"), WAIT, b.step("b"), WAIT, {"revert": "a"}, WAIT, {"revert": "b"}))
+
+
+def with_proxy(environment: str) -> str:
+    """Return an environment file of ``busy_member.py`` in which the other member calls the target through a proxy."""
+    address = f'PROXY: "${{proxy.{MEMBER}.host}}:${{proxy.{MEMBER}.port}}"'
+    return environment.replace("env: {", f"env: {{{address}, ") + f"proxies: {{{MEMBER}: {{protocol: http}}}}\n"
 
 
 def plan_sequence(sequence: Sequence, environment: str) -> Plan:

@@ -14,6 +14,7 @@ from fault_matrix import (
     plan_sequence,
     single_fault_sequences,
     variants,
+    with_proxy,
 )
 
 from meshkit_chaos.base.clock import SystemClock, ulid
@@ -22,6 +23,7 @@ from meshkit_chaos.environments.kinds.driver import find_obstacles
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.faults import CATALOGUE
 
 COMMON_SETTINGS = """
 ports: [client]
@@ -44,6 +46,7 @@ network: isolated
 disk: 32mb
 files: {{spare: for corrupt-file}}
 clock: wall
+accept_risks: [unseen-drift]
 certificates: {{port: client}}
 env: {{CERT: "${{certificate.cert}}", KEY: "${{certificate.key}}"}}
 joined: {{peers: {{item: "${{member.host}}"}}}}
@@ -52,8 +55,8 @@ command: [{sys.executable}, -IS, {Path(__file__).with_name("busy_member.py")},
 ready: {{tcp: {{address: "${{member.host}}:${{member.port.client}}"}}, within: 20s}}{COMMON_SETTINGS}"""
 
 ALL = list(variants())
-ON_PROCESSES = [one for one in ALL if "leave" not in one.fault.pulls]
-"""The faults that can run on real processes. The test member has no membership list."""
+ON_PROCESSES = [one for one in ALL if not {"leave", "roll-out"} & {*one.fault.pulls}]
+"""The faults that can run on real processes. The test member has no membership list, and is no Kubernetes Deployment."""
 ONE_PER_MECHANISM = list(
     {
         (one.fault.pulls, one.fault.momentary, one.fault.instead, one.parameters.get("restart")): one for one in ON_PROCESSES
@@ -88,7 +91,8 @@ def test_fault_combinations_on_real_processes(name: str, tmp_path: Path, monkeyp
     """Faults work alone, with a ramp and in pairs with real limits, clocks, certificates and links."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     sequence, clock = REAL[name], SystemClock()
-    plan = plan_sequence(sequence, PROCESSES)
+    is_proxied = any("proxy-fault" in CATALOGUE[step["fault"]].pulls for step in sequence.steps if "fault" in step)
+    plan = plan_sequence(sequence, with_proxy(PROCESSES) if is_proxied else PROCESSES)
     for reason in find_obstacles(plan, deploys=True):
         pytest.skip(reason)
     environment = ProcessEnvironment.prepare(
