@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from fault_matrix import Variant, variants
+from fault_matrix import Variant, variants, with_proxy
 from hosted_runner import VERDICTS, HostedRunner
 from private_docker_engine import PrivateEngine
 from small_project import DISK, NETWORK, ONE_MEMBER, environment_file, scenario_file, steps_of
@@ -43,6 +43,7 @@ GROUPS = {
         NETWORK.replace("userspace", "netem"),
         "",
     ),
+    "proxy": (pulling("proxy-fault"), "members: [node-1, node-2]\n", ""),
     "disk": (pulling("fill-disk", "discard-unsynced"), ONE_MEMBER + DISK, AS_ROOT),
     "io": (pulling("limit-io"), ONE_MEMBER + DISK, f"{DELEGATED_SCOPE} {AS_ROOT}"),
 }
@@ -59,7 +60,8 @@ GROUPS["processes"] = (
 def test_faults_take_effect_and_are_rolled_back(runner: HostedRunner, group: str) -> None:
     """Each fault of a group takes effect in turn. Root leaves nothing but the results that it was asked for."""
     faults, settings, prefix = GROUPS[group]
-    runner.write("small.yaml", environment_file(settings))
+    environment = environment_file(settings)
+    runner.write("small.yaml", with_proxy(environment) if group == "proxy" else environment)
     runner.write("chaos-scenarios.yaml", scenario_file({group: steps_of(faults)}))
     runner.step(f"{prefix} {RUN}", codes=VERDICTS)
     runner.step('sudo chown -R "$USER" results')
