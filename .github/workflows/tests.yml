@@ -42,3 +42,5 @@ jobs:
       - run: make .venv/.ci && PATH="$PATH:$CONDA/bin" .ci/programs .venv --nightly
       # `make nightly` without the virtual machine, which needs root and Debian
       - run: make ci CHOSEN="(nightly or not nightly)" EXAMPLES=all && make bench
+        env:
+          MESHKIT_CHAOS_SWEEP: ${{ github.run_number }}

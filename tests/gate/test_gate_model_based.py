@@ -4,6 +4,8 @@ import pytest
 from life_model import check_seeds
 from policy_model import PolicyRepository
 
+from thoroughness import sweep_batches
+
 QUICK, IN_CI, IN_ALL, AT_A_TIME = 3, 13, 2000, 20
 
 
@@ -14,7 +16,11 @@ def seed_batches(start, stop, *marks):
 
 @pytest.mark.parametrize(
     "seeds",
-    [*seed_batches(0, QUICK), *seed_batches(QUICK, IN_CI, pytest.mark.slow), *seed_batches(IN_CI, IN_ALL, pytest.mark.nightly)],
+    [
+        *seed_batches(0, QUICK),
+        *seed_batches(QUICK, IN_CI, pytest.mark.slow),
+        *sweep_batches(seed_batches(IN_CI, IN_ALL, pytest.mark.nightly)),
+    ],
 )
 def test_the_gate_agrees_with_the_oracle_and_has_no_dead_end(seeds):
     """The gate agrees with the oracle for every seed, and each batch includes both decisions and advice that was followed."""

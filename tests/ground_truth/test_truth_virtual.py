@@ -11,6 +11,8 @@ from truth_cases import MEMBERS, Case, Outage, Trouble, case_of
 from truth_laws import LEAST_DECIDED, Tally
 from truth_virtual import check_seeds, plan_of, run_case
 
+from thoroughness import sweep_batches
+
 QUICK, IN_CI, IN_ALL, AT_A_TIME = 30, 70, 20_000, 200
 
 
@@ -21,7 +23,7 @@ def batches(start: int, stop: int, *marks: pytest.MarkDecorator) -> list[object]
 
 @pytest.mark.parametrize(
     "seeds",
-    [*batches(0, QUICK), *batches(QUICK, IN_CI, pytest.mark.slow), *batches(IN_CI, IN_ALL, pytest.mark.nightly)],
+    [*batches(0, QUICK), *batches(QUICK, IN_CI, pytest.mark.slow), *sweep_batches(batches(IN_CI, IN_ALL, pytest.mark.nightly))],
 )
 def test_verdicts_match_the_truth(seeds: range) -> None:
     """No verdict is wrong, a better system does not fail, trouble excuses no larger miss, and clear cases are decided."""
