@@ -97,6 +97,6 @@ def forever(work: Callable[[], None], pause: float) -> None:
 for job, every in ((sync, 0.05), (fill, 0.2), (cache, 0.15), (open_files, 0.2), (gossip, 0.05), (keep_child, 0.1)):
     if job is gossip or PEERS[0] == HOST:  # only the first member is a target
         threading.Thread(target=forever, args=(job, every), daemon=True).start()
-if "PROXY" in os.environ and PEERS[0] != HOST:
+if "PROXY" in os.environ and PEERS[-1] == HOST:
     threading.Thread(target=forever, args=(call_proxy, 0.05), daemon=True).start()
 forever(serve, 0.001)

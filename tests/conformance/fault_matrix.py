@@ -135,7 +135,7 @@ def fault_pair_sequences(among: Iterable[Variant]) -> Iterator[Sequence]:
 
 
 def with_proxy(environment: str) -> str:
-    """Return an environment file of ``busy_member.py`` in which the other member calls the target through a proxy."""
+    """Return an environment file of ``busy_member.py`` in which the last member calls the target through a proxy."""
     address = f'PROXY: "${{proxy.{MEMBER}.host}}:${{proxy.{MEMBER}.port}}"'
     return environment.replace("env: {", f"env: {{{address}, ") + f"proxies: {{{MEMBER}: {{protocol: http}}}}\n"
 

@@ -43,7 +43,7 @@ GROUPS = {
         NETWORK.replace("userspace", "netem"),
         "",
     ),
-    "proxy": (pulling("proxy-fault"), "members: [node-1, node-2]\n", ""),
+    "proxy": (pulling("proxy-fault"), ONE_MEMBER, ""),
     "disk": (pulling("fill-disk", "discard-unsynced"), ONE_MEMBER + DISK, AS_ROOT),
     "io": (pulling("limit-io"), ONE_MEMBER + DISK, f"{DELEGATED_SCOPE} {AS_ROOT}"),
 }
