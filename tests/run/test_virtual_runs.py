@@ -8,6 +8,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
+from msgspec import structs
 from virtual_runs import (
     ENVIRONMENT,
     RUN,
@@ -247,6 +248,29 @@ def test_an_environment_that_never_answers_again_is_dirty(tmp_path: Path) -> Non
     verified = ran.record.last(ev.EnvironmentVerified)
     assert verified is not None
     assert "could not be observed within 300 s" in verified[1].differences[0]
+
+
+@pytest.mark.parametrize(("fault", "lag"), [("kill", 0.5), ("packet-loss, with: {loss: 50%}", 0)])
+def test_a_machine_that_is_slow_to_observe_still_proves_its_faults(tmp_path: Path, fault: str, lag: float) -> None:
+    """An observation takes 4 s. The first one misses the kill, and only the one before the revert counts lost packets."""
+
+    def slow_down(run: Staged, entry: ev.Entry) -> None:
+        if isinstance(entry.event, ev.FaultInjected):
+            observe, visible_at = run.mesh.observe, run.mesh_time + lag
+
+            async def observe_slowly() -> dict[str, MemberState]:
+                states = await observe()
+                if run.mesh_time < visible_at:
+                    states = {name: structs.replace(state, up=True) for name, state in states.items()}
+                await asyncio.sleep(4)
+                return states
+
+            run.mesh.observe = observe_slowly
+
+    steps = f"[{{fault: {fault}, target: {{role: leader}}, hold: 100ms}}]"
+    ran = run_virtual(tmp_path / "run", scenario_file_text(scenario_text(steps=steps)), staged=Staged(interfere=slow_down))
+    assert {effect.bit for _, effect in ran.record.of(ev.EffectObserved)} == {True}
+    assert ran.verdict.outcome == "completed"
 
 
 @pytest.mark.parametrize(("baseline", "held"), [("2s", False), ("3s", True)])

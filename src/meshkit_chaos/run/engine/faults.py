@@ -62,13 +62,14 @@ BASE_LEVER_TIMEOUT: Final = Duration(5 * 10**9)
 _ROLE_LOOKUP_TIMEOUT_NS: Final = 3 * 10**9
 _ROLE_CHECK_TIMEOUT: Final = Duration(500 * 10**6)
 _READY_CHECK_TIMEOUT: Final = Duration(10**9)
-_EFFECT_TIMEOUT_NS: Final = 10**9
 _EFFECT_POLL_INTERVAL_S: Final = 0.02
+_LOCAL_EFFECT_RETRIES: Final = 50
+"""A count instead of a time, so that the wait grows on a machine that is slow to observe its members."""
 _START_ALLOWANCE_NS: Final = 5 * 10**9
 """The time to launch a member before the wait for its readiness begins."""
 _RETRY_INTERVAL_S: Final = 0.2
-_OBSERVE_TIMEOUT_S: Final = 1.0
-_FINAL_OBSERVE_TIMEOUT_S: Final = 3.0
+_OPTIONAL_OBSERVE_TIMEOUT: Final = Duration(10**9)
+"""How long an observation may delay a revert if the fault's effect is already proved."""
 _LATE_EFFECT_POLL_INTERVAL_S: Final = 1.0
 
 
@@ -180,9 +181,8 @@ class FaultExecutor:
         on, the effect must last until the revert.
         """
         proof = self._injections[injection_id].proof
-        within = self._plan.environment.lever_timeout.ns if self._is_remote else _EFFECT_TIMEOUT_NS
-        until = self._clock.monotonic_ns() + within
-        while True:
+        until = self._clock.monotonic_ns() + self._evidence_timeout.ns
+        for retries in itertools.count():
             try:
                 states = await self._observe()
             except EnvironmentProblem as error:
@@ -194,7 +194,8 @@ class FaultExecutor:
                     if evidence.confirmed or not evidence.hidden
                 }
                 missing |= self.versions.confirm(self._injections[injection_id].intent.calls, states)
-            if not any(missing.values()) or self._clock.monotonic_ns() >= until:
+            is_over = self._clock.monotonic_ns() >= until or (retries >= _LOCAL_EFFECT_RETRIES and not self._is_remote)
+            if is_over or not any(missing.values()):
                 break
             await asyncio.sleep(_EFFECT_POLL_INTERVAL_S)
         self._record_effect(injection_id, missing, proof.fault.effect_doc)
@@ -546,13 +547,12 @@ class FaultExecutor:
         proof, problem = self._injections[node].proof, ""
         states: Mapping[str, MemberState] = {}
         unproved = any(evidence.missing for evidence in proof.members.values())
-        late_by = kind_of(self._plan.environment).max_effect_delay(self._plan.environment)
-        within_s = _FINAL_OBSERVE_TIMEOUT_S + late_by.seconds if unproved or self.may_exit else _OBSERVE_TIMEOUT_S
+        within = self._evidence_timeout if unproved or self.may_exit else _OPTIONAL_OBSERVE_TIMEOUT
         try:
-            async with asyncio.timeout(within_s):
+            async with asyncio.timeout(within.seconds):
                 states = await self._observe()
         except TimeoutError:
-            problem = f"it could not be observed within {within_s:g} s"
+            problem = f"it could not be observed within {within}"
         except EnvironmentProblem as error:
             problem = f"it could not be observed: {error.message}"
         if node in self._in_effect:
@@ -674,7 +674,7 @@ class FaultExecutor:
 
     async def _find_crashed(self, injection: _Injection) -> set[str]:
         """Return the members that a revert has started and that are down again. Another try would hide their crashes."""
-        states = await self._try_observe(_FINAL_OBSERVE_TIMEOUT_S) if injection.started else {}
+        states = await self._try_observe() if injection.started else {}
         return {name for name in injection.started & states.keys() if not states[name].up and self._start_proves_running(name)}
 
     async def _identities_before_revert(self, node: str, states: Mapping[str, MemberState]) -> dict[str, str]:
@@ -700,16 +700,16 @@ class FaultExecutor:
 
     async def _record_replaced_members(self, identities: Mapping[str, str], *, one_process: bool) -> None:
         """Record a death for each member whose process identity differs from the one in ``identities``."""
-        states = await self._try_observe(_FINAL_OBSERVE_TIMEOUT_S) if identities else {}
+        states = await self._try_observe() if identities else {}
         detail = ev.NOT_SUPERVISED if one_process else "its process exited after the fault, and the revert restarted it"
         for name, identity in identities.items():
             if name in states and states[name].identity != identity:
                 self._emit(ev.MemberDied(member=name, detail=detail))
 
-    async def _try_observe(self, within_s: float = _OBSERVE_TIMEOUT_S) -> Mapping[str, MemberState]:
-        """Observe the members with a short timeout. Return an empty mapping if that fails."""
+    async def _try_observe(self) -> Mapping[str, MemberState]:
+        """Observe the members. Return an empty mapping if that fails."""
         with contextlib.suppress(TimeoutError, EnvironmentProblem):
-            async with asyncio.timeout(within_s):
+            async with asyncio.timeout(self._evidence_timeout.seconds):
                 return await self._observe()
         return {}
 
@@ -737,6 +737,11 @@ class FaultExecutor:
         by_commands = self._plan.environment.lever_timeout * 3 * call_count if self._is_remote else Duration(0)
         start_time = kind_of(self._plan.environment).extra_start_time(self._plan.environment)
         return BASE_LEVER_TIMEOUT + by_commands + start_time + self._plan.environment.max_action_duration
+
+    @property
+    def _evidence_timeout(self) -> Duration:
+        """The longest wait for an observation that the verdict depends on. The plan's deadlines allow as much for an action."""
+        return self._plan.environment.lever_timeout if self._is_remote else self._lever_timeout(1)
 
     @property
     def _is_remote(self) -> bool:

@@ -71,7 +71,8 @@ class MemberClients:
                 await self.__dict__[name].aclose()
 
 
-_TIMEOUT_S: Final = 1.0
+_SILENCE_TIMEOUT_S: Final = 1.0
+"""Limits each wait for the server, so that this process's own share of a handshake may be slow."""
 _CHUNK_BYTES: Final = 65536
 
 
@@ -97,14 +98,13 @@ async def fetch_served_certificate(connect: Connect, host: str, port: int, files
     ``files`` holds our client certificate and the authorities that we trust.
     """
     try:
-        async with asyncio.timeout(_TIMEOUT_S):
-            digest = await _perform_handshake(connect, host, port, _build_tls_context(files, verify=False))
-            try:
-                await _perform_handshake(connect, host, port, _build_tls_context(files, verify=True))
-            except ssl.SSLCertVerificationError as error:
-                return ServedCertificate(digest, error.verify_code)
-            return ServedCertificate(digest, 0)
-    except OSError, TimeoutError:
+        digest = await _perform_handshake(connect, host, port, _build_tls_context(files, verify=False))
+        try:
+            await _perform_handshake(connect, host, port, _build_tls_context(files, verify=True))
+        except ssl.SSLCertVerificationError as error:
+            return ServedCertificate(digest, error.verify_code)
+        return ServedCertificate(digest, 0)
+    except OSError:
         return None
 
 
@@ -117,13 +117,13 @@ def _build_tls_context(files: TlsFiles, *, verify: bool) -> ssl.SSLContext:
 
 async def _perform_handshake(connect: Connect, host: str, port: int, context: ssl.SSLContext) -> str:
     """Perform a TLS handshake and return the SHA-256 of the server's certificate. Raises OSError."""
-    reader, writer = await connect(host, port)
+    reader, writer = await asyncio.wait_for(connect(host, port), _SILENCE_TIMEOUT_S)
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     tls = context.wrap_bio(incoming, outgoing, server_hostname=host)
     try:
         while not _advance_handshake(tls):
             writer.write(outgoing.read())
-            if not (chunk := await reader.read(_CHUNK_BYTES)):
+            if not (chunk := await asyncio.wait_for(reader.read(_CHUNK_BYTES), _SILENCE_TIMEOUT_S)):
                 raise ConnectionResetError("the handshake was interrupted")
             incoming.write(chunk)
         writer.write(outgoing.read())
