@@ -57,7 +57,7 @@ def lacks_netem_for(scenario: dict) -> bool:
 def true_consistency(namespace: Namespace, samples: list[Sample], truth: Truth, workload: str) -> tuple[str, str]:
     if workload == "lease":
         return truth.evaluate("always", {"always": "one-at-most"})
-    if workload == "register":
+    if any(sample.values("read") for sample in samples):  # etcd, in which a lost write also shows as an older revision
         stale = count_stale_etcd_replies(samples)
         return "fail" if stale else "pass", f"{stale} stale"
     lost = count_lost_redis_writes(namespace, samples)
