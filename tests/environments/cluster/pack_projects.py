@@ -40,6 +40,9 @@ def deploy_and_init(namespace: Namespace, folder: Path, pack: str) -> None:
         namespace.kubectl("create", "configmap", "stand-in", *(f"--from-file={file}" for file in code))
     namespace.apply(re.sub(r"image: \S+", f"image: {image}", (ROOT / "examples" / manifest).read_text()))
     init_as_viewer(namespace, folder, "--mesh", pack, *(f"--from=sts/{name}" for name in workloads))
+    if pack == "meshkit":  # as the example's README says
+        environment = folder / "chaos-environment.yaml"
+        environment.write_text(f"{environment.read_text()}accept_risks: [data-loss]\n")
     for name in workloads:
         namespace.wait_ready(f"statefulset/{name}")
 

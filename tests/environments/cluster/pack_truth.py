@@ -62,7 +62,7 @@ async def _ask_redis(pod: str, address: str) -> dict:
 
 async def _ask_node(pod: str, address: str) -> dict:
     leaders, metrics = await asyncio.gather(
-        _http(address, 8080, "/control/leaders?scope=global-control"), _http(address, 9464, "/metrics")
+        _http(address, 8080, "/control/leaders?scope=global-control"), _http(address, 9464, "/omnirelay/metrics")
     )
     peers = re.findall(r'(?m)^mesh_gossip_members_peers\{.*"(alive|left)".*\} (\d+)', metrics)
     term = int(_field("fenceToken", leaders) or 0)
@@ -195,6 +195,9 @@ class Truth:
             for since, until in self._outages(indicator, start, end)
         ]
         worst = max(lengths, default=0)
+        if share := objective.get("allowed"):
+            worst = sum(length for length in lengths if length > limit)
+            limit = sum(end - start for start, end in self._windows(kind, objective, limit)) * float(share[:-1]) / 100
         close = worst and limit and abs(worst - limit) <= MARGIN_S
         if kind == "recover" and worst > limit:  # measured from the earliest time at which the process can have started
             starts = [(event["running"] - event["starting"]) / 1e9 for _, event in self.events if event.get("starting")]
