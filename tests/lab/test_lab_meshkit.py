@@ -61,7 +61,8 @@ def run_until_decided(corner: Sandbox, scenario: str, *more: str) -> dict[str, A
     for attempt in range(_ATTEMPTS):
         out, file = corner.folder / f"results-{attempt}", corner.folder / "chaos" / FILE_OF[scenario]
         # Without an offset, a fault begins and ends just at a sample, which can hide the same part of it in every attempt.
-        timing = ("--spread", "1s", "--offset", f"{100 // attempt}ms") if attempt else ("--spread", "0s")
+        is_shifted = attempt and scenario != "quiet"  # which has no fault
+        timing = ("--spread", "1s", "--offset", f"{100 // attempt}ms") if is_shifted else ("--spread", "0s")
         words = ("run", scenario, "--file", str(file), "--out", str(out), "--seed", "3", *timing)
         _, _, stderr = corner.command(*words, *more, within=_WITHIN_S)
         run = json.loads((out / "verdict.json").read_bytes())["runs"][-1]
