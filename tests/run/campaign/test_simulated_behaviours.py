@@ -155,7 +155,7 @@ METRICS = {
     "a counter's rate": (
         "errors",
         "{converge: errors, within: 4s}",
-        "{series: {mesh_errors_total: {rises: {good: 0, bad: 50}}}, out of order: {for: 2s}}",
+        "{series: {mesh_errors_total: {rises: {good: 0, bad: 50}}}, out of order: {for: 1s}}",
         "pass",
     ),
     "a counter's rate, too long": (
@@ -200,10 +200,10 @@ METRICS = {
         "{series: {mesh_up_nodes: {good: 1, bad: 1, by: each}}, member dies: {at: 0s}}",
         "{objectives: {stay-exporters: inconclusive}}",
     ),
-    "a probe of the member itself": ("alive", "{converge: alive, within: 4s}", "{out of order: {from: 3s}}", "pass"),
+    "a probe of the member itself": ("alive", "{recover: alive, within: 4s}", "{out of order: {from: 3s}}", "pass"),
     "a probe that needs the mesh": (
         "alive",
-        "{converge: alive, within: 4s}",
+        "{recover: alive, within: 4s}",
         "{out of order: {from: 3s}, probes: {alive: mesh}}",
         "fail",
     ),
