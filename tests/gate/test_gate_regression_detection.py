@@ -147,6 +147,18 @@ def test_inconclusive_result_blocks_when_regressions_are_checked(golden) -> None
     assert item.sentence == golden
 
 
+@pytest.mark.parametrize(("earlier_ms", "code"), [(5100, "waived"), (9500, "inconclusive")])
+def test_accepted_borderline_results_need_not_be_invalidated(earlier_ms: int, code: str) -> None:
+    """A time around the limit that the override accepts counts as a required run, even if its result is not the newest."""
+
+    def borderline(hours: float, ms: int) -> PastScenario:
+        run = make_run("inconclusive", time=(4900 * 10**6, ms * 10**6), outcome="completed", prefix=f"B{hours}-")
+        return make_result("inconclusive", hours=hours, runs=(run,))
+
+    results = borderline(0.5, 5100), borderline(1, earlier_ms), candidate_result(960, 1010, 1040), past_release("1.4.1", 20)
+    assert compare_results(*results, file=make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}"))[1].code == code
+
+
 def test_time_override_also_accepts_a_regression() -> None:
     """An override up to 9 s accepts a regression to about 2 s, but an override below the measured time does not."""
     fair = make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}")

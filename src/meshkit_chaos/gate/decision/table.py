@@ -18,7 +18,7 @@ from meshkit_chaos.base.errors import BUILD_FAILED
 from meshkit_chaos.base.formatting import format_count, format_list
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun, Slot
 from meshkit_chaos.gate.decision.classification import Classified
-from meshkit_chaos.gate.decision.limits import completed_cleanly, is_accepted
+from meshkit_chaos.gate.decision.limits import completed_cleanly
 from meshkit_chaos.gate.decision.recent_failures import REQUIRED_PASSES, RecentFailures
 from meshkit_chaos.gate.decision.waivers import Waivers, is_borderline
 from meshkit_chaos.gate.model import ItemCode
@@ -208,22 +208,11 @@ def _check_age_and_count(case: Case, slot: Slot, waivers: Waivers, needed: int, 
         sentence = f"its newest result is from {format_utc_minute(newest.at)}; at most {limit} ago is allowed"
         return Outcome(code="stale", rule=3, sentence=sentence, verdict=newest.verdict, about=own[0])
     counting = (one for one in fresh if not waivers.unaccepted(one, *_NOT_PASSED) or (waivers.accepting and is_borderline(one)))
-    if (passed := sum(_is_good(run, waivers) for one in counting for run in one.runs)) >= needed:
+    if (passed := sum(waivers.accepts_run(run) for one in counting for run in one.runs)) >= needed:
         return None
     sentence = f"{format_count(passed, 'run')} passed{' or were accepted' * bool(waivers.accepting)}; {needed} are required"
     reruns = (Rerun(slot, needed - passed),)
     return Outcome(code="too-few-runs", rule=3, sentence=sentence, verdict="pass", about=own[0], reruns=reruns)
-
-
-def _is_good(run: PastRun, waivers: Waivers) -> bool:
-    """Return whether a run completed, and each of its objectives passed or is accepted."""
-    counted = [one for one in run.objectives if not one.informational]
-    accepted = (
-        is_accepted(one, waivers.limits) and (one.verdict == "fail" or one.hi is not None)
-        for one in counted
-        if one.verdict != "pass"
-    )
-    return completed_cleanly(run) and bool(counted) and run.verdict != "invalid" and all(accepted)
 
 
 def _is_complete(result: PastScenario) -> bool:

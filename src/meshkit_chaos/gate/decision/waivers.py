@@ -6,7 +6,7 @@ from typing import Final
 
 from meshkit_chaos.gate.decision.cases import Case
 from meshkit_chaos.gate.decision.classification import Classified
-from meshkit_chaos.gate.decision.limits import completed_cleanly, has_late_measurement, was_cut_short
+from meshkit_chaos.gate.decision.limits import completed_cleanly, has_late_measurement, is_accepted, was_cut_short
 from meshkit_chaos.gate.decision.uncleared_misses import UnclearedMiss, find_uncleared_misses
 from meshkit_chaos.gate.model import OverrideUse
 from meshkit_chaos.gate.overrides.model import Override, SignatureCheck
@@ -15,7 +15,7 @@ from meshkit_chaos.gate.overrides.validation import (
     check_results_accepted,
     describe_approver_proof,
 )
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.history.model import PastRun, PastScenario
 
 _UNUSED: Final = OverrideRejection("unused", "the objective passed, so no override is needed")
 _NOT_REQUIRED: Final = OverrideRejection(
@@ -47,6 +47,16 @@ class Waivers:
         accepted = self.accepting if result in self.results else {}
         found = (name for name, verdict in result.objectives.items() if verdict in verdicts and name not in accepted)
         return [name for name in found if not was_cut_short(result, name)]
+
+    def accepts_run(self, run: PastRun) -> bool:
+        """Return whether a run completed, and each of its objectives passed or is accepted."""
+        counted = [one for one in run.objectives if not one.informational]
+        accepted = (
+            is_accepted(one, self.limits) and (one.verdict == "fail" or one.hi is not None)
+            for one in counted
+            if one.verdict != "pass"
+        )
+        return completed_cleanly(run) and bool(counted) and run.verdict != "invalid" and all(accepted)
 
 
 def find_waivers(case: Case, entries: Iterable[Override]) -> Waivers:

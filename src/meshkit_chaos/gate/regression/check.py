@@ -11,7 +11,7 @@ from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.formatting import format_list
 from meshkit_chaos.base.git import git_output
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun, Slot
-from meshkit_chaos.gate.decision.waivers import Waivers
+from meshkit_chaos.gate.decision.waivers import Waivers, is_borderline
 from meshkit_chaos.gate.evidence.sources import Sources, newest_first
 from meshkit_chaos.gate.model import Comparison
 from meshkit_chaos.gate.overrides.model import Override
@@ -36,7 +36,9 @@ def check_regression(case: Case, waivers: Waivers, passed: Outcome) -> Outcome:
     rules, own = case.sources.policy.regression, [one.result for one in case.own if one.result.runs]
     if not case.requirement.regression or rules is None or not own:
         return passed
-    if undecided := [one for one in own if waivers.unaccepted(one, "inconclusive", "invalid", "not-run")]:
+    # An accepted result counts towards the required runs. Advice to invalidate it would alternate with advice to run again.
+    unaccepted = (one for one in own if not (is_borderline(one) and all(map(waivers.accepts_run, one.runs))))
+    if undecided := [one for one in unaccepted if waivers.unaccepted(one, "inconclusive", "invalid", "not-run")]:
         sentence = f"its result of {format_utc_minute(undecided[0].at)} neither passed nor failed, and a comparison uses all"
         return _ask_to_invalidate(Outcome(code="inconclusive", rule=9, sentence=sentence, about=passed.about), undecided)
     earlier = _load_baseline(case, rules)
