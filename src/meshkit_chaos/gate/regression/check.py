@@ -36,8 +36,7 @@ def check_regression(case: Case, waivers: Waivers, passed: Outcome) -> Outcome:
     rules, own = case.sources.policy.regression, [one.result for one in case.own if one.result.runs]
     if not case.requirement.regression or rules is None or not own:
         return passed
-    # An accepted result counts towards the required runs. Advice to invalidate it would alternate with advice to run again.
-    unaccepted = (one for one in own if not (is_borderline(one) and all(map(waivers.accepts_run, one.runs))))
+    unaccepted = _without_accepted(own, waivers)
     if undecided := [one for one in unaccepted if waivers.unaccepted(one, "inconclusive", "invalid", "not-run")]:
         sentence = f"its result of {format_utc_minute(undecided[0].at)} neither passed nor failed, and a comparison uses all"
         return _ask_to_invalidate(Outcome(code="inconclusive", rule=9, sentence=sentence, about=passed.about), undecided)
@@ -126,7 +125,9 @@ def _apply_comparisons(
         sentence = f"{first.objective} is worse than in {first.release}: {first.sentence} (p = {first.p:.2g})"
         names = tuple(dict.fromkeys(one.objective for one in worse))
         outcome = replace(passed, code="regression", rule=9, sentence=sentence, comparisons=comparisons, acceptable=names)
-        incomplete = [one for one in own if any(run.verdict not in ("pass", "fail") for run in one.runs)]
+        incomplete = [
+            one for one in _without_accepted(own, waivers) if any(run.verdict not in ("pass", "fail") for run in one.runs)
+        ]
         return _ask_to_invalidate(replace(outcome, acceptable=()), incomplete) if incomplete else outcome
     used = tuple({entry.id: entry for _, entry in accepting if entry and entry not in passed.overrides}.values())
     if not used:
@@ -142,6 +143,14 @@ def _find_accepting_override(waivers: Waivers, own: Sequence[PastScenario], comp
     if comparison.kind == "time":
         return next((one for one in entries if covers_passing_times(one, own)), None)
     return next((one for one in entries if waivers.refused[one.id].code == "unused" or one in waivers.accepting.values()), None)
+
+
+def _without_accepted(results: Sequence[PastScenario], waivers: Waivers) -> list[PastScenario]:
+    """Omit the borderline results that overrides accept.
+
+    They count towards the required runs, so advice to invalidate them would alternate with advice to run again.
+    """
+    return [one for one in results if not (is_borderline(one) and all(map(waivers.accepts_run, one.runs)))]
 
 
 def _ask_to_invalidate(outcome: Outcome, results: Sequence[PastScenario]) -> Outcome:
