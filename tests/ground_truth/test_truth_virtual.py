@@ -39,6 +39,7 @@ FOUND_A_BUG = {
     "a relay that hangs in front of a slow member": case_of(6525, close_calls=False),
     "old errors of a member that resumes": replace(case_of(14570, close_calls=False), counter="errors"),
     "a stall that makes two faults begin together": case_of(9288),
+    "a relay whose hang ends between two pings": case_of(10203),
 }
 
 

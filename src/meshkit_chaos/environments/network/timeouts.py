@@ -256,6 +256,7 @@ class _Relay:
     def __init__(self) -> None:
         self._pinging: asyncio.Task[str] | None = None
         self._pinged: deque[tuple[float, float]] = deque(maxlen=_PINGS_KEPT)
+        self._silent_since: float | None = None
 
     async def ping(self, ping: Ping) -> str:
         """Ping the relay, or join a ping in progress, and return what is wrong with it or an empty string."""
@@ -272,13 +273,17 @@ class _Relay:
         return max((ended for began, ended in self._pinged if ended - began > slow), default=-math.inf)
 
     async def _ping_once(self, ping: Ping) -> str:
-        """Send one ping, record its timing, and return what is wrong with the relay or an empty string."""
+        """Send one ping, record its timing, and return what is wrong with the relay or an empty string.
+
+        A ping that timed out does not show when the hang ended, so the next ping counts as its continuation.
+        """
         loop = asyncio.get_running_loop()
-        began = loop.time()
+        began, self._silent_since = loop.time() if self._silent_since is None else self._silent_since, None
         try:
             async with asyncio.timeout(LONGEST_PAUSE_S):
                 await ping()
         except TimeoutError:
+            self._silent_since = began
             return "did not respond in time"
         except Exception as error:  # noqa: BLE001  # a relay failure is never the member's
             return f"failed: {error}"
