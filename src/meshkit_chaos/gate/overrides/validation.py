@@ -174,12 +174,13 @@ def find_runs_to_accept(results: Iterable[PastScenario], objective: str) -> list
 
 
 def covers_passing_times(entry: Override, results: Iterable[PastScenario]) -> bool:
-    """Return whether the recovery time of every passing run is within the time that a gate override accepts.
+    """Return whether the recovery time of every passing or borderline run is within the time that an override accepts.
 
     If so, the override also excuses a slowdown relative to earlier releases.
     """
     seen = (find_objective(run, entry.objective) for result in results for run in result.runs)
-    timed = [one for one in seen if one is not None and one.verdict == "pass" and one.lo is not None]
+    measured = (one for one in seen if one is not None and one.lo is not None)
+    timed = [one for one in measured if one.verdict == "pass" or (one.verdict == "inconclusive" and one.hi is not None)]
     limit = entry.accept.within
     return limit is not None and bool(timed) and all(one.hi is not None and one.hi <= limit.ns for one in timed)
 
