@@ -93,7 +93,7 @@ def test_self_test_detects_unchecked_overrides(monkeypatch: pytest.MonkeyPatch) 
     opened = {one.situation for one in run_self_test(make_policy(), now=NOW).opened}
     assert {"failed, and an override expired", "failed, and an override approved by its author"} <= opened
     monkeypatch.setattr("meshkit_chaos.gate.decision.waivers.check_results_accepted", return_none)
-    monkeypatch.setattr(table, "is_accepted", lambda *_: True)
+    monkeypatch.setattr("meshkit_chaos.gate.decision.waivers.is_accepted", lambda *_: True)
     assert "failed, and an override that accepts less than was measured" in {
         one.situation for one in run_self_test(make_policy(), now=NOW).opened
     }
