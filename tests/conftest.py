@@ -1,10 +1,12 @@
-"""Configuration for all tests: deterministic property tests, golden files, and skips that count as failures in CI."""
+"""Configuration for all tests: deterministic seeds and property tests, golden files, and skips that count as failures in CI."""
 
 import fcntl
 import gc
 import os
+import random
 import re
 from collections.abc import Generator
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import settings
@@ -13,6 +15,7 @@ from syrupy.assertion import SnapshotAssertion
 
 import ci_selection
 from meshkit_chaos.cli import reduce_gc_frequency
+from meshkit_chaos.run import request as run_request
 from thoroughness import examples, thorough
 
 NO_SKIPS = "MESHKIT_CHAOS_NO_SKIPS"
@@ -78,6 +81,12 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.enable()
         reduce_gc_frequency()  # as the CLI does
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Derive the seeds of in-process runs from the test's name. Random seeds sometimes repeat an injection offset."""
+    run_request.secrets = SimpleNamespace(randbelow=random.Random(item.nodeid).randrange)
 
 
 def pytest_runtest_logfinish() -> None:
