@@ -147,16 +147,39 @@ def test_inconclusive_result_blocks_when_regressions_are_checked(golden) -> None
     assert item.sentence == golden
 
 
+def borderline(hours: float, ms: int) -> PastScenario:
+    """Build a result whose recovery time lies between 4.9 s and ``ms``, around the limit of 5 s."""
+    run = make_run("inconclusive", time=(4900 * 10**6, ms * 10**6), outcome="completed", prefix=f"B{hours}-")
+    return make_result("inconclusive", hours=hours, runs=(run,))
+
+
 @pytest.mark.parametrize(("earlier_ms", "code"), [(5100, "waived"), (9500, "inconclusive")])
 def test_accepted_borderline_results_need_not_be_invalidated(earlier_ms: int, code: str) -> None:
     """A time around the limit that the override accepts counts as a required run, even if its result is not the newest."""
-
-    def borderline(hours: float, ms: int) -> PastScenario:
-        run = make_run("inconclusive", time=(4900 * 10**6, ms * 10**6), outcome="completed", prefix=f"B{hours}-")
-        return make_result("inconclusive", hours=hours, runs=(run,))
-
     results = borderline(0.5, 5100), borderline(1, earlier_ms), candidate_result(960, 1010, 1040), past_release("1.4.1", 20)
     assert compare_results(*results, file=make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}"))[1].code == code
+
+
+def test_time_override_covers_a_slowdown_of_only_borderline_runs() -> None:
+    results = *(borderline(hours, 5100) for hours in (0.5, 1, 2)), past_release("1.4.1", 20)
+    decision, item = compare_results(*results, file=make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}"))
+    assert any(comparison.worse for comparison in item.comparisons)
+    assert (decision.exit_code, item.code) == (0, "waived")
+
+
+def test_slowdown_beside_an_accepted_borderline_run_needs_an_override() -> None:
+    """Invalidating the accepted run would not help, because another objective closes the gate."""
+
+    def with_rejoin(result: PastScenario, ms: int) -> PastScenario:
+        rejoin = structs.replace(runs_taking(ms)[0].objectives[0], name="rejoin")
+        runs = tuple(structs.replace(run, objectives=(*run.objectives, rejoin)) for run in result.runs)
+        return structs.replace(result, runs=runs, objectives={**result.objectives, "rejoin": "pass"})
+
+    own = with_rejoin(borderline(0.5, 5100), 3000), with_rejoin(candidate_result(960, 1010, 1040), 3000)
+    overrides = make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}")
+    item = compare_results(*own, with_rejoin(past_release("1.4.1", 20), 1000), file=overrides)[1]
+    assert item.code == "regression"
+    assert [command.split()[1:3] for command in item.commands] == [["gate", "override"]]
 
 
 def test_time_override_also_accepts_a_regression() -> None:

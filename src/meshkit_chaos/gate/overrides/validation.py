@@ -173,7 +173,7 @@ def find_runs_to_accept(results: Iterable[PastScenario], objective: str) -> list
     return found
 
 
-def covers_passing_times(entry: Override, results: Iterable[PastScenario]) -> bool:
+def covers_compared_times(entry: Override, results: Iterable[PastScenario]) -> bool:
     """Return whether the recovery time of every passing or borderline run is within the time that an override accepts.
 
     If so, the override also excuses a slowdown relative to earlier releases.

@@ -15,7 +15,7 @@ from meshkit_chaos.gate.decision.waivers import Waivers, is_borderline
 from meshkit_chaos.gate.evidence.sources import Sources, newest_first
 from meshkit_chaos.gate.model import Comparison
 from meshkit_chaos.gate.overrides.model import Override
-from meshkit_chaos.gate.overrides.validation import covers_passing_times
+from meshkit_chaos.gate.overrides.validation import covers_compared_times
 from meshkit_chaos.gate.policy.known_failures import without_known_failures
 from meshkit_chaos.gate.policy.model import Regression
 from meshkit_chaos.gate.policy.selection import in_required_class
@@ -141,7 +141,7 @@ def _find_accepting_override(waivers: Waivers, own: Sequence[PastScenario], comp
     """An override that accepts every failed run also accepts their rate. Only an accepted time covers a slowdown."""
     entries = [one for one in waivers.valid if one.objective == comparison.objective]
     if comparison.kind == "time":
-        return next((one for one in entries if covers_passing_times(one, own)), None)
+        return next((one for one in entries if covers_compared_times(one, own)), None)
     return next((one for one in entries if waivers.refused[one.id].code == "unused" or one in waivers.accepting.values()), None)
 
 
