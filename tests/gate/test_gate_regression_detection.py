@@ -161,6 +161,7 @@ def test_accepted_borderline_results_need_not_be_invalidated(earlier_ms: int, co
 
 
 def test_time_override_covers_a_slowdown_of_only_borderline_runs() -> None:
+    """The override that accepts the runs also accepts their slowdown, although none of them passed."""
     results = *(borderline(hours, 5100) for hours in (0.5, 1, 2)), past_release("1.4.1", 20)
     decision, item = compare_results(*results, file=make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}"))
     assert any(comparison.worse for comparison in item.comparisons)
