@@ -166,7 +166,7 @@ def test_deploy_fails_if_members_are_uninspectable(tmp_path: Path, monkeypatch: 
     )
 
     async def whole() -> None:
-        with pytest.raises(EnvironmentProblem, match="node-[12] is running") as refused:
+        with pytest.raises(EnvironmentProblem, match=r"node-[12] is running") as refused:
             await environment.deploy()
         assert "PR_SET_DUMPABLE" in refused.value.hint
         assert await environment.teardown() == ()
