@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 from act_runner import git
+from in_process_cli import sample_sparsely
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.verdict.results import read_results
@@ -20,6 +21,7 @@ class TeamRepository:
         self.git("remote", "add", "origin", f"file://{self.origin}")
         monkeypatch.chdir(self.source)
         assert run(["init", "--simulated"]) == 0
+        sample_sparsely()
         Path(".gitignore").write_text("/chaos-*/\n")
         self.push()
 

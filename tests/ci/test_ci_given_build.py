@@ -8,18 +8,9 @@ from pathlib import Path
 
 import pytest
 from act_runner import ROOT, git
-from in_process_cli import sample_sparsely
 from team_repository import job_results
 
 from meshkit_chaos.cli.app import run
-
-
-@pytest.fixture
-def team(team):
-    """These tests make many runs, and none of their recovery times is close to a limit."""
-    sample_sparsely()
-    team.push()
-    return team
 
 
 def add_environment(team, settings="environments: [simulated-mesh.yaml, big.yaml]"):

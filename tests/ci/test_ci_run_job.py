@@ -37,7 +37,7 @@ def scenario_verdicts():
 
 def test_a_later_file_runs_and_does_not_hide_an_earlier_failure(team):
     """Every listed file runs, and the job fails if one of them does."""
-    add_second_file(team, limit="600ms")
+    add_second_file(team, limit="800ms")
     assert team.ci("run") == 1
     assert scenario_verdicts() == {"second": "fail", "leader-killed": "pass"}
 

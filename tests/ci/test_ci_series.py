@@ -5,21 +5,12 @@ import shutil
 from pathlib import Path
 
 import pytest
-from in_process_cli import sample_sparsely
 from team_repository import job_results
 
 from meshkit_chaos.ci.jobs import run as run_job
 from meshkit_chaos.ci.jobs.series import SERIES
 
 FIX = ("simulated-mesh.yaml", "election: 5600ms", "election: 1400ms")
-
-
-@pytest.fixture
-def team(team):
-    """These tests make many runs, and none of their recovery times is close to a limit."""
-    sample_sparsely()
-    team.push()
-    return team
 
 
 def fail_and_fix(team, *words):
