@@ -127,6 +127,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "run/simulation/test_estimator_ground_truth.py::test_interval_contains_the_truth_for_many_seeds": 1,
     "run/simulation/test_simulated_runs.py::test_every_invariant_holds_for_many_seeds": 0,
     "slo/consistency/test_simulated_workloads.py::test_the_final_read_waits_until_members_agree": 6,
+    "slo/consistency/test_workloads_on_real_systems.py::test_a_deposed_redis_primary_does_not_hide_its_loss": 0,
     "slo/consistency/test_workloads_on_real_systems.py::test_redis_loss_equals_an_independent_count": (
         "primary-cut-off--network-0",
     ),
@@ -180,12 +181,29 @@ ONE_TEST_IN = {
     "bisect/test_bisect_interpreted_projects.py": 3,
     "ci/pipelines/test_pipeline_check_repository.py": 2,
     "ci/test_ci_run_job.py": 2,
+    "ci/test_ci_series.py": 1,
     "ci/test_ci_trusted_jobs.py": 3,
     "ci/test_gate_across_environments.py": 2,
+    "ci/test_gate_override_advice.py": 1,
+    "ci/test_gate_wrong_checkout.py": 1,
     "cli/test_cli_new.py": 2,
     "cli/test_cli_shrink.py": 2,
     "dashboard/test_dashboard_answers_in_browser.py": 2,
     "environments/compose/test_compose_": 2,
+    "gate/test_gate_advice.py": 1,
+    "gate/test_gate_manual_runs.py": 1,
+    "gate/test_gate_messages.py": 1,
+    "gate/test_gate_moved_files.py": 1,
+    "gate/test_gate_moves_and_relabels.py": 1,
+    "gate/test_gate_raised_limits.py": 1,
+    "gate/test_gate_recorded_paths.py": 1,
+    "gate/test_gate_reevaluated_runs.py": 1,
+    "gate/test_gate_release_branches.py": 1,
+    "gate/test_gate_requirements_from_git.py": 1,
+    "gate/test_gate_run_settings.py": 1,
+    "gate/test_gate_runs_out_of_order.py": 1,
+    "gate/test_gate_tested_files.py": 1,
+    "gate/test_gate_weaker_runs.py": 1,
     "history/test_history_partial_pull.py": 2,
     "history/test_history_projects.py": 3,
     "lab/test_lab_full_disk.py": 2,
@@ -272,13 +290,13 @@ def _omitted_cases(name: str, cases: Sequence[pytest.Item]) -> Iterable[pytest.I
     if name in SAMPLES:
         return _cases_outside_sample(cases, SAMPLES[name])
     is_golden = "golden" in getattr(cases[0], "fixturenames", ())  # `make golden` runs only quick tests
-    one_in = next((count for prefix, count in ONE_TEST_IN.items() if name.startswith(prefix) and not is_golden), 1)
+    one_in = next((count for prefix, count in ONE_TEST_IN.items() if name.startswith(prefix) and not is_golden), None)
     folder, _, test = name.rpartition("/")
-    if zlib.crc32(f"{CHECKSUM_FOLDERS.get(folder, folder)}/{test}".encode()) % one_in:
+    if one_in and zlib.crc32(f"{CHECKSUM_FOLDERS.get(folder, folder)}/{test}".encode()) % one_in:
         return cases
     if name.startswith(ONE_CASE):
         return [one for one in cases if one.get_closest_marker("slow") and not one.get_closest_marker("nightly")][1:]
-    return _cases_outside_sample(cases, 2) if one_in > 1 else ()
+    return _cases_outside_sample(cases, 2) if one_in else ()
 
 
 def _cases_outside_sample(cases: Sequence[pytest.Item], sample: int | tuple[str, ...]) -> Iterator[pytest.Item]:

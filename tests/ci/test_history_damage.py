@@ -122,7 +122,7 @@ def damage_file(name, data, how, random):
 @pytest.mark.parametrize(
     ("remote", "seed"),
     [
-        pytest.param(kind, seed, marks=[] if (kind, seed) in (("git", 0), ("s3", 1)) else [pytest.mark.nightly])
+        pytest.param(kind, seed, marks=[] if (kind, seed) == ("git", 0) else [pytest.mark.nightly])
         for kind in ("git", "s3")
         for seed in range(6)
     ],

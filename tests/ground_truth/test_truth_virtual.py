@@ -2,6 +2,7 @@
 
 import ast
 import math
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -51,10 +52,11 @@ def test_cases_that_found_a_bug_stay_right(case: Case) -> None:
     assert (tally.counts["in scope"], tally.wrong) == (1, [])
 
 
-def test_a_miss_that_exceeds_all_trouble_fails() -> None:
+@pytest.mark.parametrize("seeds", [(12, 15, 21), pytest.param(range(25), marks=pytest.mark.nightly)], ids=["few", "all"])
+def test_a_miss_that_exceeds_all_trouble_fails(seeds: Iterable[int]) -> None:
     """Few random cases have both trouble and a much larger miss, so these get a short stall and an endless outage."""
     tally = Tally()
-    for seed in range(25):
+    for seed in seeds:
         case, rng = case_of(seed), Random(seed)
         stall = Trouble(kind="stall", delay=rng.uniform(0, 8 * case.period), length=rng.uniform(0.3, 1), members=(), size=0)
         outage = Outage(anchor="injection", number=0, delay=0, length=math.inf, members=MEMBERS, hangs=False)
