@@ -147,42 +147,6 @@ def test_inconclusive_result_blocks_when_regressions_are_checked(golden) -> None
     assert item.sentence == golden
 
 
-def borderline(hours: float, ms: int) -> PastScenario:
-    """Build a result whose recovery time lies between 4.9 s and ``ms``, around the limit of 5 s."""
-    run = make_run("inconclusive", time=(4900 * 10**6, ms * 10**6), outcome="completed", prefix=f"B{hours}-")
-    return make_result("inconclusive", hours=hours, runs=(run,))
-
-
-@pytest.mark.parametrize(("earlier_ms", "code"), [(5100, "waived"), (9500, "inconclusive")])
-def test_accepted_borderline_results_need_not_be_invalidated(earlier_ms: int, code: str) -> None:
-    """A time around the limit that the override accepts counts as a required run, even if its result is not the newest."""
-    results = borderline(0.5, 5100), borderline(1, earlier_ms), candidate_result(960, 1010, 1040), past_release("1.4.1", 20)
-    assert compare_results(*results, file=make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}"))[1].code == code
-
-
-def test_time_override_covers_a_slowdown_of_only_borderline_runs() -> None:
-    """The override that accepts the runs also accepts their slowdown, although none of them passed."""
-    results = *(borderline(hours, 5100) for hours in (0.5, 1, 2)), past_release("1.4.1", 20)
-    decision, item = compare_results(*results, file=make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}"))
-    assert any(comparison.worse for comparison in item.comparisons)
-    assert (decision.exit_code, item.code) == (0, "waived")
-
-
-def test_slowdown_beside_an_accepted_borderline_run_needs_an_override() -> None:
-    """Invalidating the accepted run would not help, because another objective closes the gate."""
-
-    def with_rejoin(result: PastScenario, ms: int) -> PastScenario:
-        rejoin = structs.replace(runs_taking(ms)[0].objectives[0], name="rejoin")
-        runs = tuple(structs.replace(run, objectives=(*run.objectives, rejoin)) for run in result.runs)
-        return structs.replace(result, runs=runs, objectives={**result.objectives, "rejoin": "pass"})
-
-    own = with_rejoin(borderline(0.5, 5100), 3000), with_rejoin(candidate_result(960, 1010, 1040), 3000)
-    overrides = make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}")
-    item = compare_results(*own, with_rejoin(past_release("1.4.1", 20), 1000), file=overrides)[1]
-    assert item.code == "regression"
-    assert [command.split()[1:3] for command in item.commands] == [["gate", "override"]]
-
-
 def test_time_override_also_accepts_a_regression() -> None:
     """An override up to 9 s accepts a regression to about 2 s, but an override below the measured time does not."""
     fair = make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}")
@@ -190,7 +154,17 @@ def test_time_override_also_accepts_a_regression() -> None:
     assert (decision.exit_code, item.code, item.overrides) == (0, "waived", ("a",))
     assert decision.overrides[0].refusal == ""
     short = make_overrides(OVERRIDE_TEMPLATE % "{within: 2s}")
-    assert compare_results(candidate_result(2000, 2100, 1900), past_release("1.4.1", 20), file=short)[0].exit_code == 1
+    decision, _ = compare_results(candidate_result(2000, 2100, 1900), past_release("1.4.1", 20), file=short)
+    assert (decision.exit_code, decision.overrides[0].refusal) == (1, "beyond")
+
+
+def test_runs_at_a_fixed_offset_need_a_rerun_and_no_weaker_policy() -> None:
+    """The baseline is there, but such runs are not compared with it."""
+    result = candidate_result(960, 1010, 1040)
+    result = structs.replace(result, runs=tuple(structs.replace(run, moment=10**9) for run in result.runs))
+    item = compare_results(result, past_release("1.4.1", 20))[1]
+    assert (item.code, [command.split()[1] for command in item.commands]) == ("no-baseline", ["run"])
+    assert "--offset" not in item.commands[0]
 
 
 def with_spread(one: PastScenario, window: int = 10 * 10**9) -> PastScenario:

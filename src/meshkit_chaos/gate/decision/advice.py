@@ -215,12 +215,12 @@ def _format_overrides(case: Case, outcome: Outcome, waivers: Waivers, recent: Re
     times: dict[str, int] = {}
     counts: dict[str, int] = {}
     for name in outcome.acceptable:
-        bad = [one.hi for _, one in find_runs_to_accept(waivers.results, name) if one is not None]
+        bad = [one.hi for _, one in find_runs_to_accept(waivers.measured, name)]
         if None in bad and name not in waivers.accepting:
             counts[name] = len(bad) + _OVERRIDE_NIGHTS * len({one.place for one in case.results if one.is_failure})
             continue
         # The earlier failures of rule 6, and the passes of a regression, are covered too.
-        results = (*waivers.results, *(one.result for one in recent.failures))
+        results = (*waivers.measured, *(one.result for one in recent.failures))
         seen = (find_objective(run, name) for result in results for run in result.runs)
         times[name] = max((one.hi for one in seen if one is not None and one.hi is not None), default=0)
     if times:

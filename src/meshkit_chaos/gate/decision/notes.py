@@ -27,7 +27,8 @@ def note_case(case: Case, outcome: Outcome) -> Iterator[str]:
     if aside := [one for one in case.results if one.standing == "set-aside" and not one.is_failure]:
         reasons = "; ".join(dict.fromkeys(one.why for one in aside))
         yield f"ignored {format_count(len(aside), 'result')} of this build: {reasons}"
-    passed = [one for one in case.own if one.result.verdict == "pass"]
+    # A comparison with earlier releases uses every result, so there a pass replaces nothing.
+    passed = [one for one in case.own if one.result.verdict == "pass" and not case.requirement.regression]
     for one in case.own:
         if one.result.verdict == "inconclusive" and any(other.result.at > one.result.at for other in passed):
             cause = next((f": {run.details.cause}" for run in one.result.runs if run.details and run.details.cause), "")

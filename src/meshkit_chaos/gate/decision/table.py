@@ -207,7 +207,7 @@ def _check_age_and_count(case: Case, slot: Slot, waivers: Waivers, needed: int, 
     if not fresh:
         sentence = f"its newest result is from {format_utc_minute(newest.at)}; at most {limit} ago is allowed"
         return Outcome(code="stale", rule=3, sentence=sentence, verdict=newest.verdict, about=own[0])
-    counting = (one for one in fresh if not waivers.unaccepted(one, *_NOT_PASSED) or (waivers.accepting and is_borderline(one)))
+    counting = (one for one in fresh if not waivers.unaccepted(one, *_NOT_PASSED))
     if (passed := sum(waivers.accepts_run(run) for one in counting for run in one.runs)) >= needed:
         return None
     sentence = f"{format_count(passed, 'run')} passed{' or were accepted' * bool(waivers.accepting)}; {needed} are required"

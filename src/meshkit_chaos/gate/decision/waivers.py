@@ -14,9 +14,11 @@ from meshkit_chaos.gate.overrides.validation import (
     OverrideRejection,
     check_results_accepted,
     describe_approver_proof,
+    longest_compared_time,
 )
 from meshkit_chaos.history.model import PastRun, PastScenario
 
+_OF_THE_BUILD: Final = ("counts", "weaker", "set-aside")
 _UNUSED: Final = OverrideRejection("unused", "the objective passed, so no override is needed")
 _NOT_REQUIRED: Final = OverrideRejection(
     "not-required", "the build does not need an override for that scenario id and objective"
@@ -27,10 +29,13 @@ _NOT_REQUIRED: Final = OverrideRejection(
 class Waivers:
     """The overrides of one case.
 
-    ``accepting`` has, by objective, the one that accepts everything in ``results``. ``valid`` are all that apply to the build.
+    ``accepting`` has, by objective, the one that accepts everything in ``measured``. ``valid`` are all that apply to the build.
     """
 
+    measured: tuple[PastScenario, ...] = ()
+    """All results of the build. A rerun or an invalidation needs no approval, so neither hides a time from an override."""
     results: tuple[PastScenario, ...] = ()
+    """The failed, passed and borderline results, which lack nothing else once their objectives are accepted."""
     accepting: dict[str, Override] = field(default_factory=dict)
     valid: tuple[Override, ...] = ()
     refused: dict[str, OverrideRejection] = field(default_factory=dict)
@@ -61,40 +66,52 @@ class Waivers:
 
 def find_waivers(case: Case, entries: Iterable[Override]) -> Waivers:
     """Try the overrides that are valid for the build on a case."""
-    misses = tuple(_find_misses(case))
-    open_questions = {one.result.invocation for one in misses}
-    open_questions |= {own[0].result.invocation for slot in case.slots if (own := case.within(slot))}
+    measured = tuple(one.result for one in case.results if one.is_failure or one.standing in _OF_THE_BUILD)
     results = tuple(
         one.result
         for one in case.results
-        if one.is_failure
-        or (one.standing == "counts" and one.result.verdict == "pass")
-        or (one.standing == "counts" and one.result.invocation in open_questions and is_borderline(one.result))
+        if one.is_failure or (one.standing == "counts" and (one.result.verdict == "pass" or is_borderline(one.result)))
     )
     valid = tuple(one for one in entries if one.scenario in case.ids)
     accepting: dict[str, Override] = {}
     refused = {}
     for entry in valid:
-        why = check_results_accepted(entry, results, repeated=_find_repeated_runs(case.own, results))
+        why = check_results_accepted(entry, measured, repeated=_find_repeated_runs(case.own, measured))
         if why is None and all(one.objectives.get(entry.objective, "pass") == "pass" for one in results):
             why = _UNUSED
+        if why and why.code == "unused" and case.requirement.regression:
+            why = _check_slowdown(entry, measured) or why
         if why is None:
             accepting.setdefault(entry.objective, entry)
         refused[entry.id] = why or _UNUSED
-    return Waivers(results=results, accepting=accepting, valid=valid, refused=refused, misses=misses)
+    misses = tuple(_find_misses(case))
+    return Waivers(measured=measured, results=results, accepting=accepting, valid=valid, refused=refused, misses=misses)
+
+
+def _check_slowdown(entry: Override, results: Iterable[PastScenario]) -> OverrideRejection | None:
+    """Reject an override for a slowdown if a passing run took longer than the override accepts."""
+    longest = longest_compared_time(results, entry.objective)
+    if entry.accept.within is None or longest is None or longest <= entry.accept.within.ns:
+        return None
+    return OverrideRejection("beyond", f"it accepts {entry.accept}, but a run that passed may have taken longer")
 
 
 def is_borderline(result: PastScenario) -> bool:
     """Return whether a result is undecided only because its measured times are close to a limit, or were excused."""
-    undecided = [(run, one) for run in result.runs for one in run.objectives if not one.informational and one.verdict != "pass"]
-    return bool(undecided) and all(has_late_measurement(run, one) for run, one in undecided)
+    return any(run.verdict != "pass" for run in result.runs) and all(map(is_measured, result.runs))
+
+
+def is_measured(run: PastRun) -> bool:
+    """Return whether a run passed, or has a measured time for each objective that it did not pass."""
+    late = [has_late_measurement(run, one) for one in run.objectives if not one.informational and one.verdict != "pass"]
+    return run.verdict == "pass" or (bool(late) and all(late))
 
 
 def _find_misses(case: Case) -> Iterable[UnclearedMiss]:
     """Only a pass in the same place and file clears a miss. Invalidating a run does not, because that needs no approval."""
     groups: dict[object, list[Classified]] = {}
     for one in case.results:
-        if one.standing in ("counts", "weaker", "set-aside"):
+        if one.standing in _OF_THE_BUILD:
             groups.setdefault((one.place, one.defined and one.defined.file), []).append(one)
     for group in groups.values():
         weaker = {one.result.invocation for one in group if one.standing != "counts"}

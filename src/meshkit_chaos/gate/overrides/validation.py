@@ -5,6 +5,7 @@ renewal without a second approver, or read from the commit under test. It can al
 scenario did not run, exceeded the accepted value, or passed anyway.
 """
 
+import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct
@@ -28,7 +29,6 @@ from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.views.clusters import cluster_of
 
 REVOKED_PREFIX = "it was revoked by "
-_ACCEPTABLE_VERDICTS = ("fail", "inconclusive")
 
 
 class OverrideRejection(Struct, frozen=True):
@@ -135,54 +135,43 @@ def check_results_accepted(
     Only measured values from runs that completed and left the environment clean can be accepted. ``repeated``: the ids of
     interrupted runs that can be accepted too, because the scenario has run to completion since.
     """
-    if not any(find_objective(run, entry.objective) for result in results for run in result.runs):
-        return OverrideRejection("not-run", "the scenario has not run with that objective")
-    bad = find_runs_to_accept(results, entry.objective)
-    if not bad:
-        return OverrideRejection("unused", "the objective passed, so no override is needed")
+    if not (bad := find_runs_to_accept(results, entry.objective)):
+        seen = (find_objective(run, entry.objective) for result in results for run in result.runs)
+        if any(found and found.verdict == "pass" for found in seen):
+            return OverrideRejection("unused", "the objective passed, so no override is needed")
+        return OverrideRejection("not-run", "no run has measured that objective")
     if entry.accept.failing_nights:
         return OverrideRejection("beyond", f"it accepts {entry.accept}, but not the results of this build's own runs")
-    for run, outcome in bad:
-        if (
-            outcome is None
-            or not (completed_cleanly(run) or run.invalidated or run.run in repeated)
-            or outcome.verdict not in _ACCEPTABLE_VERDICTS
-        ):
+    for run, _ in bad:
+        if not (completed_cleanly(run) or run.invalidated or run.run in repeated):
             return OverrideRejection("not-run", f"run {run.run} has no pass or fail verdict that an override could accept")
     failing = {cluster_of(outcome) for outcome in results if outcome.objectives.get(entry.objective) == "fail"}
     if (cluster := entry.subject.get("cluster")) and failing - {cluster, ""}:
         return OverrideRejection("beyond", f"it is for the cluster {cluster}, but other clusters failed too")
-    found = [outcome for _, outcome in bad if outcome is not None]
     if entry.accept.within is not None:
-        return _check_accepted_time(entry, found)
-    return _check_accepted_count(entry, found, runs=[run.run for run, _ in bad])
+        return _check_accepted_time(entry, [outcome for _, outcome in bad])
+    assert entry.accept.failing_runs is not None
+    if len(bad) > entry.accept.failing_runs:
+        runs = format_list([run.run for run, _ in bad])
+        return OverrideRejection("beyond", f"it accepts {entry.accept}, but {len(bad)} did not pass: the runs {runs}")
+    return None
 
 
-def find_runs_to_accept(results: Iterable[PastScenario], objective: str) -> list[tuple[PastRun, PastObjective | None]]:
-    """Return the runs in which an objective did not pass, and which an override must therefore accept.
+def find_runs_to_accept(results: Iterable[PastScenario], objective: str) -> list[tuple[PastRun, PastObjective]]:
+    """Return the runs in which an objective failed, or was too close to its limit to pass. An override must accept them."""
+    seen = ((run, find_objective(run, objective)) for result in results for run in result.runs)
+    return [(run, found) for run, found in seen if found and (found.verdict == "fail" or has_late_measurement(run, found))]
 
-    In a result that passed or failed, runs without evidence about the objective are left out.
+
+def longest_compared_time(results: Iterable[PastScenario], objective: str) -> float | None:
+    """Return the longest time in ns of the passing and borderline runs, or None if the objective has no such time.
+
+    An override that accepts this time also accepts a slowdown relative to earlier releases.
     """
-    found = []
-    for result in results:
-        for run in result.runs:
-            outcome = find_objective(run, objective)
-            evidence = outcome is not None and (outcome.verdict == "fail" or has_late_measurement(run, outcome))
-            if (outcome is None or outcome.verdict != "pass") and (evidence or result.verdict not in ("pass", "fail")):
-                found.append((run, outcome))
-    return found
-
-
-def covers_compared_times(entry: Override, results: Iterable[PastScenario]) -> bool:
-    """Return whether the recovery time of every passing or borderline run is within the time that an override accepts.
-
-    If so, the override also excuses a slowdown relative to earlier releases.
-    """
-    seen = (find_objective(run, entry.objective) for result in results for run in result.runs)
-    measured = (one for one in seen if one is not None and one.lo is not None)
-    timed = [one for one in measured if one.verdict == "pass" or (one.verdict == "inconclusive" and one.hi is not None)]
-    limit = entry.accept.within
-    return limit is not None and bool(timed) and all(one.hi is not None and one.hi <= limit.ns for one in timed)
+    seen = (find_objective(run, objective) for result in results for run in result.runs)
+    measured = (found for found in seen if found is not None and found.lo is not None)
+    timed = (found for found in measured if found.verdict == "pass" or (found.verdict == "inconclusive" and found.hi))
+    return max((math.inf if found.hi is None else found.hi for found in timed), default=None)
 
 
 def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> OverrideRejection | None:
@@ -196,18 +185,6 @@ def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> 
             return OverrideRejection(
                 "beyond", f"it accepts {entry.accept}, but {outcome.sentence or 'a longer time was measured'}"
             )
-    return None
-
-
-def _check_accepted_count(entry: Override, outcomes: list[PastObjective], *, runs: list[str]) -> OverrideRejection | None:
-    """Reject an override if more runs failed than it accepts, or if an undecided run has no measured time."""
-    assert entry.accept.failing_runs is not None
-    if len(outcomes) > entry.accept.failing_runs:
-        return OverrideRejection(
-            "beyond", f"it accepts {entry.accept}, but {len(outcomes)} failed: the runs {format_list(runs)}"
-        )
-    if any(one.verdict != "fail" and one.hi is None for one in outcomes):
-        return OverrideRejection("not-run", "a run has no pass or fail verdict that an override could accept")
     return None
 
 

@@ -11,11 +11,11 @@ from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.formatting import format_list
 from meshkit_chaos.base.git import git_output
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun, Slot
-from meshkit_chaos.gate.decision.waivers import Waivers, is_borderline
+from meshkit_chaos.gate.decision.waivers import Waivers, is_borderline, is_measured
 from meshkit_chaos.gate.evidence.sources import Sources, newest_first
 from meshkit_chaos.gate.model import Comparison
 from meshkit_chaos.gate.overrides.model import Override
-from meshkit_chaos.gate.overrides.validation import covers_compared_times
+from meshkit_chaos.gate.overrides.validation import longest_compared_time
 from meshkit_chaos.gate.policy.known_failures import without_known_failures
 from meshkit_chaos.gate.policy.model import Regression
 from meshkit_chaos.gate.policy.selection import in_required_class
@@ -36,8 +36,8 @@ def check_regression(case: Case, waivers: Waivers, passed: Outcome) -> Outcome:
     rules, own = case.sources.policy.regression, [one.result for one in case.own if one.result.runs]
     if not case.requirement.regression or rules is None or not own:
         return passed
-    unaccepted = _without_accepted(own, waivers)
-    if undecided := [one for one in unaccepted if waivers.unaccepted(one, "inconclusive", "invalid", "not-run")]:
+    unmeasured = (one for one in own if not is_borderline(one))
+    if undecided := [one for one in unmeasured if waivers.unaccepted(one, "inconclusive", "invalid", "not-run")]:
         sentence = f"its result of {format_utc_minute(undecided[0].at)} neither passed nor failed, and a comparison uses all"
         return _ask_to_invalidate(Outcome(code="inconclusive", rule=9, sentence=sentence, about=passed.about), undecided)
     earlier = _load_baseline(case, rules)
@@ -119,15 +119,13 @@ def _check_window(case: Case, earlier: Sequence[PastScenario], rules: Regression
 def _apply_comparisons(
     passed: Outcome, waivers: Waivers, own: Sequence[PastScenario], comparisons: tuple[Comparison, ...]
 ) -> Outcome:
-    accepting = [(one, _find_accepting_override(waivers, own, one)) for one in comparisons if one.worse]
+    accepting = [(one, _find_accepting_override(waivers, one)) for one in comparisons if one.worse]
     if worse := [one for one, entry in accepting if entry is None]:
         first = min(worse, key=lambda one: one.p)
         sentence = f"{first.objective} is worse than in {first.release}: {first.sentence} (p = {first.p:.2g})"
         names = tuple(dict.fromkeys(one.objective for one in worse))
         outcome = replace(passed, code="regression", rule=9, sentence=sentence, comparisons=comparisons, acceptable=names)
-        incomplete = [
-            one for one in _without_accepted(own, waivers) if any(run.verdict not in ("pass", "fail") for run in one.runs)
-        ]
+        incomplete = [one for one in own if any(run.verdict != "fail" and not is_measured(run) for run in one.runs)]
         return _ask_to_invalidate(replace(outcome, acceptable=()), incomplete) if incomplete else outcome
     used = tuple({entry.id: entry for _, entry in accepting if entry and entry not in passed.overrides}.values())
     if not used:
@@ -137,25 +135,18 @@ def _apply_comparisons(
     return replace(passed, code="waived", sentence=sentence, comparisons=comparisons, overrides=(*passed.overrides, *used))
 
 
-def _find_accepting_override(waivers: Waivers, own: Sequence[PastScenario], comparison: Comparison) -> Override | None:
+def _find_accepting_override(waivers: Waivers, comparison: Comparison) -> Override | None:
     """An override that accepts every failed run also accepts their rate. Only an accepted time covers a slowdown."""
     entries = [one for one in waivers.valid if one.objective == comparison.objective]
     if comparison.kind == "time":
-        return next((one for one in entries if covers_compared_times(one, own)), None)
-    return next((one for one in entries if waivers.refused[one.id].code == "unused" or one in waivers.accepting.values()), None)
-
-
-def _without_accepted(results: Sequence[PastScenario], waivers: Waivers) -> list[PastScenario]:
-    """Omit the borderline results that overrides accept.
-
-    They count towards the required runs, so advice to invalidate them would alternate with advice to run again.
-    """
-    return [one for one in results if not (is_borderline(one) and all(map(waivers.accepts_run, one.runs)))]
+        longest = longest_compared_time(waivers.measured, comparison.objective)
+        return next((one for one in entries if one.accept.within and longest and longest <= one.accept.within.ns), None)
+    return next((one for one in entries if waivers.refused[one.id].code == "unused"), None)
 
 
 def _ask_to_invalidate(outcome: Outcome, results: Sequence[PastScenario]) -> Outcome:
     """Marking its least conclusive run sets a whole result aside."""
-    runs = (min(one.runs, key=lambda run: run.verdict in ("pass", "fail")) for one in results)
+    runs = (min(one.runs, key=lambda run: run.verdict == "fail" or is_measured(run)) for one in results)
     commands = tuple(f"meshkit-chaos history invalidate {run.run} --reason …" for run in runs)
     return replace(outcome, remedy="mark the runs that neither passed nor failed as invalid", commands=commands)
 

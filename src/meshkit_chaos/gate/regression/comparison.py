@@ -12,6 +12,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.base.formatting import format_count, format_lower_bound, format_upper_bound
+from meshkit_chaos.gate.decision.limits import has_late_measurement
 from meshkit_chaos.gate.model import Comparison
 from meshkit_chaos.gate.policy.model import MAX_BASELINE_RUNS, Baseline, Regression
 from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
@@ -105,13 +106,15 @@ def baseline_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
 def candidate_sample(results: Iterable[PastScenario], objective: str, *, failures_accepted: bool) -> ObjectiveSample:
     """Count one objective's runs and failures in the build under test, and collect its recovery times for comparison.
 
-    An undecided run counts as the worst possible time, so that losing evidence never helps.
+    An undecided run counts as the worst time that it may have had, so that losing evidence never helps.
     """
-    seen = [find_objective(run, objective) for result in results for run in result.runs]
+    runs = [run for result in results for run in result.runs]
+    seen = [find_objective(run, objective) for run in runs]
     times: list[TimeInterval] = []
-    for outcome in seen:
+    for run, outcome in zip(runs, seen, strict=True):
         if outcome is None or outcome.verdict not in ("pass", "fail"):
-            times.append(WORST_TIME)
+            worst = outcome.hi if outcome and has_late_measurement(run, outcome) else None
+            times.append(WORST_TIME if worst is None else TimeInterval(worst, worst))
         elif outcome.verdict == "pass" and outcome.lo is not None:
             times.append(TimeInterval(outcome.lo, outcome.hi))
     accepted = sum(outcome is not None and outcome.verdict == "fail" for outcome in seen) if failures_accepted else 0

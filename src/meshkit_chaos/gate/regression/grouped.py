@@ -18,7 +18,7 @@ from meshkit_chaos.gate.policy.required import Place
 from meshkit_chaos.gate.regression.comparison import candidate_sample, compare_with_releases, find_objective, group_releases
 from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.trends.statistics import fisher_min_p_value
-from meshkit_chaos.history.views.injection_windows import distinct_windows, filter_by_window
+from meshkit_chaos.history.views.injection_windows import FIXED_OFFSET, distinct_windows, filter_by_window
 from meshkit_chaos.slo import Ratio
 
 
@@ -37,6 +37,8 @@ def _find_shortfall(
 
     ``comparisons`` are of one objective, and all of them are underpowered.
     """
+    if distinct_windows(results) == (FIXED_OFFSET,):
+        return Shortfall(f"{prefix}runs with a fixed --offset are not compared", tuple(results), rules.baseline.at_least)
     if not comparisons:
         windows = " or ".join(format_duration(window) for window in distinct_windows(results) if window > 0)
         same_window = f" with the same injection window of {windows}" if windows else ""
