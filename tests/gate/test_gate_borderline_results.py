@@ -20,6 +20,13 @@ def borderline(hours, ms, count=1, **changes):
     return make_result("inconclusive", hours=hours, runs=tuple(runs))
 
 
+def with_rejoin(result, ms, verdict="pass"):
+    """Add a second objective, which passes in every run, and has ``verdict`` in the result."""
+    rejoin = structs.replace(runs_taking(ms)[0].objectives[0], name="rejoin")
+    runs = tuple(structs.replace(run, objectives=(*run.objectives, rejoin)) for run in result.runs)
+    return structs.replace(result, runs=runs, objectives={**result.objectives, "rejoin": verdict})
+
+
 def decide(*results, accept="", rules=CLOSED):
     """Return the decision and its item, with an override that accepts ``accept``."""
     return compare_results(*results, rules=rules, file=make_overrides(OVERRIDE_TEMPLATE % accept) if accept else None)
@@ -79,14 +86,15 @@ def test_time_override_covers_a_slowdown_of_only_borderline_runs():
     assert (decision.exit_code, item.code) == (0, "waived")
 
 
+def test_an_objective_that_passed_every_run_needs_no_override():
+    """It has no verdict only because the borderline runs of the other objective ended the repeats."""
+    result = with_rejoin(borderline(1, 5100, 3), 1000, "inconclusive")
+    assert "rejoin" not in decide(result, rules=THREE_RUNS)[1].commands[-1]
+    assert decide(result, accept="{within: 6s}", rules=THREE_RUNS)[0].open
+
+
 def test_slowdown_beside_an_accepted_borderline_run_needs_an_override():
     """Invalidating the accepted run would not help, because another objective closes the gate."""
-
-    def with_rejoin(result, ms):
-        rejoin = structs.replace(runs_taking(ms)[0].objectives[0], name="rejoin")
-        runs = tuple(structs.replace(run, objectives=(*run.objectives, rejoin)) for run in result.runs)
-        return structs.replace(result, runs=runs, objectives={**result.objectives, "rejoin": "pass"})
-
     own = with_rejoin(borderline(0.5, 5100), 3000), with_rejoin(candidate_result(960, 1010, 1040), 3000)
     item = decide(*own, with_rejoin(RELEASE, 1000), accept="{within: 9s}")[1]
     assert (item.code, [command.split()[1:3] for command in item.commands]) == ("regression", [["gate", "override"]])

@@ -25,12 +25,25 @@ def has_late_measurement(run: PastRun, objective: PastObjective | None) -> bool:
     return is_late and completed_cleanly(run)
 
 
+def is_borderline(result: PastScenario) -> bool:
+    """Return whether a result is undecided only because its measured times are close to a limit, or were excused."""
+    return any(run.verdict != "pass" for run in result.runs) and all(map(is_measured, result.runs))
+
+
+def is_measured(run: PastRun) -> bool:
+    """Return whether a run passed, or has a measured time for each objective that it did not pass."""
+    late = [has_late_measurement(run, one) for one in run.objectives if not one.informational and one.verdict != "pass"]
+    return run.verdict == "pass" or (bool(late) and all(late))
+
+
 def was_cut_short(result: PastScenario, objective: str) -> bool:
-    """Return whether an objective was passing, and is undecided only because another one's failure ended the repeats."""
-    if result.verdict != "fail" or result.objectives.get(objective) != "inconclusive":
+    """Return whether an objective was passing, and is undecided only because another one ended the repeats."""
+    if result.objectives.get(objective) != "inconclusive":
         return False
-    verdicts = [one.verdict for run in result.runs for one in run.objectives if one.name == objective]
-    return "pass" in verdicts and "fail" not in verdicts
+    verdicts = {one.verdict for run in result.runs for one in run.objectives if one.name == objective}
+    if result.verdict == "fail":
+        return "pass" in verdicts and "fail" not in verdicts
+    return verdicts == {"pass"} and is_borderline(result)
 
 
 def with_only_objectives(result: PastScenario, names: Collection[str]) -> PastScenario:

@@ -18,9 +18,9 @@ from meshkit_chaos.base.errors import BUILD_FAILED
 from meshkit_chaos.base.formatting import format_count, format_list
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun, Slot
 from meshkit_chaos.gate.decision.classification import Classified
-from meshkit_chaos.gate.decision.limits import completed_cleanly
+from meshkit_chaos.gate.decision.limits import completed_cleanly, is_borderline
 from meshkit_chaos.gate.decision.recent_failures import REQUIRED_PASSES, RecentFailures
-from meshkit_chaos.gate.decision.waivers import Waivers, is_borderline
+from meshkit_chaos.gate.decision.waivers import Waivers
 from meshkit_chaos.gate.model import ItemCode
 from meshkit_chaos.gate.policy.nightly import CLOCK_TOLERANCE
 from meshkit_chaos.gate.regression.check import check_regression

@@ -6,7 +6,7 @@ from typing import Final
 
 from meshkit_chaos.gate.decision.cases import Case
 from meshkit_chaos.gate.decision.classification import Classified
-from meshkit_chaos.gate.decision.limits import completed_cleanly, has_late_measurement, is_accepted, was_cut_short
+from meshkit_chaos.gate.decision.limits import completed_cleanly, is_accepted, is_borderline, was_cut_short
 from meshkit_chaos.gate.decision.uncleared_misses import UnclearedMiss, find_uncleared_misses
 from meshkit_chaos.gate.model import OverrideUse
 from meshkit_chaos.gate.overrides.model import Override, SignatureCheck
@@ -94,17 +94,6 @@ def _check_slowdown(entry: Override, results: Iterable[PastScenario]) -> Overrid
     if entry.accept.within is None or longest is None or longest <= entry.accept.within.ns:
         return None
     return OverrideRejection("beyond", f"it accepts {entry.accept}, but a run that passed may have taken longer")
-
-
-def is_borderline(result: PastScenario) -> bool:
-    """Return whether a result is undecided only because its measured times are close to a limit, or were excused."""
-    return any(run.verdict != "pass" for run in result.runs) and all(map(is_measured, result.runs))
-
-
-def is_measured(run: PastRun) -> bool:
-    """Return whether a run passed, or has a measured time for each objective that it did not pass."""
-    late = [has_late_measurement(run, one) for one in run.objectives if not one.informational and one.verdict != "pass"]
-    return run.verdict == "pass" or (bool(late) and all(late))
 
 
 def _find_misses(case: Case) -> Iterable[UnclearedMiss]:

@@ -11,7 +11,8 @@ from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.formatting import format_list
 from meshkit_chaos.base.git import git_output
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun, Slot
-from meshkit_chaos.gate.decision.waivers import Waivers, is_borderline, is_measured
+from meshkit_chaos.gate.decision.limits import is_borderline, is_measured
+from meshkit_chaos.gate.decision.waivers import Waivers
 from meshkit_chaos.gate.evidence.sources import Sources, newest_first
 from meshkit_chaos.gate.model import Comparison
 from meshkit_chaos.gate.overrides.model import Override
