@@ -6,11 +6,11 @@ import pytest
 from gate_builders import make_overrides, make_policy, make_result, make_run
 from msgspec import structs
 from test_gate_properties import OVERRIDE_TEMPLATE
-from test_gate_regression_detection import CLOSED, candidate_result, compare_results, past_release, runs_taking
+from test_gate_regression_detection import CLOSED, FAST_MS, candidate_result, compare_results, past_release, runs_taking
 
 THREE_RUNS = make_policy("version: 1\nmatch: commit\nruns: 3\nrequirements: [{id: a, scenarios: [leader-killed]}]\n")
 POLICIES = pytest.mark.parametrize("rules", [THREE_RUNS, CLOSED], ids=["limits", "regression"])
-RELEASE = past_release("1.4.1", 20)
+RELEASE = past_release("1.4.1", 21)
 
 
 def borderline(hours, ms, count=1, **changes):
@@ -60,11 +60,34 @@ def test_an_override_must_cover_a_time_whose_result_does_not_count(rules, earlie
     assert "--within 10s" in item.commands[-1]
 
 
-def test_a_comparison_counts_a_borderline_run_with_its_upper_bound():
-    """The gate suggests an override, because invalidating the result would only hide the slowdown."""
-    item = decide(borderline(5, 5100, 6), candidate_result(960, 1010, 1040), RELEASE)[1]
+@pytest.mark.parametrize("invalidated", ["", "noise"])
+def test_a_comparison_counts_borderline_runs(invalidated):
+    """The gate suggests an override, because invalidating the runs changes nothing."""
+    item = decide(borderline(5, 5100, 6, invalidated=invalidated), candidate_result(960, 1010, 1040), RELEASE)[1]
     assert (item.code, [command.split()[1:3] for command in item.commands]) == ("regression", [["gate", "override"]])
-    assert any("median at least 5.1 s" in comparison.sentence for comparison in item.comparisons)
+    assert any("median at least 4.9 s" in comparison.sentence for comparison in item.comparisons)
+
+
+def test_invalidating_an_aborted_run_keeps_the_borderline_runs_beside_it():
+    """The gate advises that invalidation itself."""
+    result = borderline(5, 5100, 6)
+    result = structs.replace(result, runs=(*result.runs, make_run("inconclusive", 9, invalidated="aborted")))
+    assert decide(result, candidate_result(960, 1010, 1040), RELEASE)[1].code == "regression"
+
+
+def test_an_interrupted_result_is_still_a_baseline():
+    """Its completed runs are compared, and its last run is not."""
+    release = structs.replace(RELEASE, verdict="inconclusive", runs=(*RELEASE.runs, make_run("inconclusive", 9)))
+    item = decide(candidate_result(2000, 2100, 1900), release)[1]
+    assert (item.code, {comparison.old for comparison in item.comparisons}) == ("regression", {len(RELEASE.runs)})
+
+
+def test_a_build_as_borderline_as_its_baseline_is_no_regression():
+    """Borderline runs count alike on both sides."""
+    earlier = structs.replace(borderline(480, 5100, 9), subject=RELEASE.subject)
+    own = borderline(5, 5100, 9), candidate_result(*FAST_MS)
+    assert decide(*own, RELEASE)[1].code == "regression"
+    assert decide(*own, RELEASE, earlier)[1].code == "passed"
 
 
 def test_one_borderline_run_before_enough_passes_is_no_regression():

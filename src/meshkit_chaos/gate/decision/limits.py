@@ -27,10 +27,15 @@ def has_late_measurement(run: PastRun, objective: PastObjective | None) -> bool:
 
 def is_borderline(result: PastScenario) -> bool:
     """Return whether a result is undecided only because its measured times are close to a limit, or were excused."""
-    return any(run.verdict != "pass" for run in result.runs) and all(map(is_measured, result.runs))
+    return any(run.verdict != "pass" for run in result.runs) and all(map(_has_all_times, result.runs))
 
 
 def is_measured(run: PastRun) -> bool:
+    """Return whether a run passed, failed or was borderline, so that a comparison of releases can use it."""
+    return run.verdict == "fail" or _has_all_times(run)
+
+
+def _has_all_times(run: PastRun) -> bool:
     """Return whether a run passed, or has a measured time for each objective that it did not pass."""
     late = [has_late_measurement(run, one) for one in run.objectives if not one.informational and one.verdict != "pass"]
     return run.verdict == "pass" or (bool(late) and all(late))

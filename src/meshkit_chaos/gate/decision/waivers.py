@@ -19,7 +19,7 @@ from meshkit_chaos.gate.overrides.validation import (
 from meshkit_chaos.history.model import PastRun, PastScenario
 
 _OF_THE_BUILD: Final = ("counts", "weaker", "set-aside")
-_UNUSED: Final = OverrideRejection("unused", "the objective passed, so no override is needed")
+_UNUSED: Final = OverrideRejection("unused", "no result of the build depends on it")
 _NOT_REQUIRED: Final = OverrideRejection(
     "not-required", "the build does not need an override for that scenario id and objective"
 )

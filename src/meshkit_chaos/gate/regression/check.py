@@ -1,6 +1,6 @@
 """The policy's ``regression`` check: a scenario that met its limits must be no worse than in earlier releases (rule 9)."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -30,6 +30,7 @@ from meshkit_chaos.slo import Duration
 
 MAX_BASELINE_RESULTS: Final = 200
 MAX_CLUSTER_BASELINE_RESULTS: Final = 30
+_WITH_RUNS: Final = ("pass", "fail", "inconclusive", "invalid")
 
 
 def check_regression(case: Case, waivers: Waivers, passed: Outcome) -> Outcome:
@@ -46,10 +47,11 @@ def check_regression(case: Case, waivers: Waivers, passed: Outcome) -> Outcome:
     own_release = case.sources.subject.pairs.get(key) or next((one.subject[key] for one in own if key in one.subject), None)
     if any(one.name == own_release for one in group_releases(earlier, rules.baseline)):  # it must not displace an earlier one
         rules = structs.replace(rules, baseline=structs.replace(rules.baseline, releases=rules.baseline.releases + 1))
-    places = {one.invocation: case.sources.place_of(one, case.own[0].defined) for one in (*own, *earlier)}
+    compared = (*own, *_find_invalidated_misses(case))
+    places = {one.invocation: case.sources.place_of(one, case.own[0].defined) for one in (*compared, *earlier)}
     listed = (slot.place for slot in case.slots if slot.place.cluster or slot.place in case.sources.required.places)
     ran_in = {place: frozenset(name for name, one in places.items() if place.contains(one)) for place in listed}
-    build = ComparedBuild(own=own, places=ran_in, accepted=frozenset(waivers.accepting))
+    build = ComparedBuild(own=compared, places=ran_in, accepted=frozenset(waivers.accepting))
     found = {name: compare_objective(build, name, earlier, rules) for name in own[0].objectives}
     outcome = _apply_comparisons(passed, waivers, own, tuple(one for detail in found.values() for one in detail.comparisons))
     if outcome.code == "regression":
@@ -62,11 +64,18 @@ def check_regression(case: Case, waivers: Waivers, passed: Outcome) -> Outcome:
     return outcome
 
 
+def _find_invalidated_misses(case: Case) -> Iterator[PastScenario]:
+    """Yield the failed and borderline runs of results that were set aside. That needs no approval, so it must not hide them."""
+    for result in (one.result for one in case.results if one.standing == "set-aside"):
+        if runs := tuple(run for run in result.runs if run.verdict != "pass" and is_measured(run)):
+            yield structs.replace(result, runs=runs)
+
+
 def _load_baseline(case: Case, rules: Regression) -> list[PastScenario]:
     """Load the results that may serve as the baseline, newest release first."""
     sources, baseline = case.sources, rules.baseline
     before = min(filter(None, (baseline.until, sources.now - baseline.lag.ns)))
-    query = ResultQuery(scenarios=case.ids, subject=baseline.subject, verdicts=("pass", "fail"), before=before)
+    query = ResultQuery(scenarios=case.ids, subject=baseline.subject, verdicts=_WITH_RUNS, before=before)
     queries = [structs.replace(query, newest=MAX_BASELINE_RESULTS)]
     clusters = dict.fromkeys(slot.place.cluster for slot in case.slots if slot.place.cluster)
     queries += (restrict_to_cluster(name, structs.replace(query, newest=MAX_CLUSTER_BASELINE_RESULTS)) for name in clusters)
@@ -126,7 +135,7 @@ def _apply_comparisons(
         sentence = f"{first.objective} is worse than in {first.release}: {first.sentence} (p = {first.p:.2g})"
         names = tuple(dict.fromkeys(one.objective for one in worse))
         outcome = replace(passed, code="regression", rule=9, sentence=sentence, comparisons=comparisons, acceptable=names)
-        incomplete = [one for one in own if any(run.verdict != "fail" and not is_measured(run) for run in one.runs)]
+        incomplete = [one for one in own if not all(map(is_measured, one.runs))]
         return _ask_to_invalidate(replace(outcome, acceptable=()), incomplete) if incomplete else outcome
     used = tuple({entry.id: entry for _, entry in accepting if entry and entry not in passed.overrides}.values())
     if not used:
@@ -147,7 +156,7 @@ def _find_accepting_override(waivers: Waivers, comparison: Comparison) -> Overri
 
 def _ask_to_invalidate(outcome: Outcome, results: Sequence[PastScenario]) -> Outcome:
     """Marking its least conclusive run sets a whole result aside."""
-    runs = (min(one.runs, key=lambda run: run.verdict == "fail" or is_measured(run)) for one in results)
+    runs = (min(one.runs, key=is_measured) for one in results)
     commands = tuple(f"meshkit-chaos history invalidate {run.run} --reason …" for run in runs)
     return replace(outcome, remedy="mark the runs that neither passed nor failed as invalid", commands=commands)
 

@@ -12,7 +12,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.base.formatting import format_count, format_lower_bound, format_upper_bound
-from meshkit_chaos.gate.decision.limits import has_late_measurement
+from meshkit_chaos.gate.decision.limits import has_late_measurement, is_measured
 from meshkit_chaos.gate.model import Comparison
 from meshkit_chaos.gate.policy.model import MAX_BASELINE_RUNS, Baseline, Regression
 from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
@@ -59,7 +59,7 @@ def group_releases(results: Sequence[PastScenario], rules: Baseline) -> tuple[Ba
         if rules.releases_by and rules.releases_by not in result.subject:
             continue
         name = result.subject.get(rules.releases_by, "") if rules.releases_by else "the baseline"
-        grouped.setdefault(name, []).extend(run for run in result.runs if run.verdict in ("pass", "fail"))
+        grouped.setdefault(name, []).extend(filter(is_measured, result.runs))
     enough = (
         BaselineRelease(name, tuple(runs[:MAX_BASELINE_RUNS])) for name, runs in grouped.items() if len(runs) >= rules.at_least
     )
@@ -94,32 +94,29 @@ def compare_samples(
 
 
 def baseline_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
-    """Count one objective's runs and failures in an earlier release, and collect its recovery times for comparison.
+    """Count the runs that measured an objective and those that did not pass, and collect their recovery times.
 
     The times of failed runs are left out, so that a slow release does not become the standard.
     """
-    seen = [one for run in runs if (one := find_objective(run, objective)) and one.verdict in ("pass", "fail")]
-    times = tuple(TimeInterval(one.lo, one.hi) for one in seen if one.verdict == "pass" and one.lo is not None)
-    return ObjectiveSample(runs=len(seen), failures=sum(one.verdict == "fail" for one in seen), times=times)
+    outcomes = ((run, find_objective(run, objective)) for run in runs)
+    seen = [
+        found for run, found in outcomes if found and (found.verdict in ("pass", "fail") or has_late_measurement(run, found))
+    ]
+    times = tuple(TimeInterval(found.lo, found.hi) for found in seen if found.verdict != "fail" and found.lo is not None)
+    return ObjectiveSample(runs=len(seen), failures=sum(found.verdict != "pass" for found in seen), times=times)
 
 
 def candidate_sample(results: Iterable[PastScenario], objective: str, *, failures_accepted: bool) -> ObjectiveSample:
-    """Count one objective's runs and failures in the build under test, and collect its recovery times for comparison.
+    """Count the runs of the build under test like those of a baseline.
 
-    An undecided run counts as the worst time that it may have had, so that losing evidence never helps.
+    A run that measured nothing counts as the worst possible time, so that losing evidence never helps.
     """
     runs = [run for result in results for run in result.runs]
-    seen = [find_objective(run, objective) for run in runs]
-    times: list[TimeInterval] = []
-    for run, outcome in zip(runs, seen, strict=True):
-        if outcome is None or outcome.verdict not in ("pass", "fail"):
-            worst = outcome.hi if outcome and has_late_measurement(run, outcome) else None
-            times.append(WORST_TIME if worst is None else TimeInterval(worst, worst))
-        elif outcome.verdict == "pass" and outcome.lo is not None:
-            times.append(TimeInterval(outcome.lo, outcome.hi))
-    accepted = sum(outcome is not None and outcome.verdict == "fail" for outcome in seen) if failures_accepted else 0
-    failures = sum(outcome is None or outcome.verdict != "pass" for outcome in seen)
-    return ObjectiveSample(runs=len(seen), failures=failures, times=tuple(times), accepted=accepted)
+    measured = baseline_sample(runs, objective)
+    lost = len(runs) - measured.runs
+    failed = sum(found.verdict == "fail" for run in runs if (found := find_objective(run, objective)))
+    times = (*measured.times, *[WORST_TIME] * lost)
+    return ObjectiveSample(runs=len(runs), failures=measured.failures + lost, times=times, accepted=failed * failures_accepted)
 
 
 def find_objective(run: PastRun, name: str) -> PastObjective | None:
