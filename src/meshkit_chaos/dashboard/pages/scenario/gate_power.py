@@ -117,12 +117,7 @@ def _is_baseline_candidate(result: PastScenario, newest: PastScenario, rules: Re
     baseline = rules.baseline
     before = now - baseline.lag.ns if baseline.until is None else min(baseline.until, now - baseline.lag.ns)
     fits = baseline.subject.items() <= result.subject.items()
-    return (
-        fits
-        and result.at < before
-        and result.verdict in ("pass", "fail")
-        and _build_identity(result) != _build_identity(newest)
-    )
+    return fits and result.at < before and _build_identity(result) != _build_identity(newest)
 
 
 def _estimate_regression_powers(
