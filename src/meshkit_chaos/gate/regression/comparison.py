@@ -73,7 +73,7 @@ def compare_with_releases(
     return compare_samples(
         objective,
         new=new,
-        earlier=[(release.name, baseline_sample(release.runs, objective)) for release in earlier],
+        earlier=[(release.name, measured_sample(release.runs, objective)) for release in earlier],
         rules=rules,
     )
 
@@ -93,7 +93,7 @@ def compare_samples(
     return tuple(found)
 
 
-def baseline_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
+def measured_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
     """Count the runs that measured an objective and those that did not pass, and collect their recovery times.
 
     The times of failed runs are left out, so that a slow release does not become the standard.
@@ -112,7 +112,7 @@ def candidate_sample(results: Iterable[PastScenario], objective: str, *, failure
     A run that measured nothing counts as the worst possible time, so that losing evidence never helps.
     """
     runs = [run for result in results for run in result.runs]
-    measured = baseline_sample(runs, objective)
+    measured = measured_sample(runs, objective)
     lost = len(runs) - measured.runs
     failed = sum(found.verdict == "fail" for run in runs if (found := find_objective(run, objective)))
     times = (*measured.times, *[WORST_TIME] * lost)

@@ -16,10 +16,10 @@ from meshkit_chaos.gate.policy.model import Policy, Regression
 from meshkit_chaos.gate.policy.selection import select_scenarios
 from meshkit_chaos.gate.regression.comparison import (
     ObjectiveSample,
-    baseline_sample,
     compare_samples,
     find_objective,
     group_releases,
+    measured_sample,
 )
 from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.history.trends.statistics import TimeInterval, count_slower_pairs
@@ -87,7 +87,7 @@ def estimate_gate_power(
     runs = sum(find_objective(run, objective) is not None for one in filter_by_window(same_build, window) for run in one.runs)
     before = [one for one in valid if _is_baseline_candidate(one, newest, rules, now=now)]
     earlier = group_releases(filter_by_window(before, window), rules.baseline)
-    samples = [(one.name, baseline_sample(one.runs, objective)) for one in earlier]
+    samples = [(one.name, measured_sample(one.runs, objective)) for one in earlier]
     samples = [(name, old) for name, old in samples if old.runs >= rules.baseline.at_least]
     if not samples:
         needed = format_count(rules.baseline.at_least, "run")
