@@ -5,6 +5,7 @@ import hashlib
 import os
 import pwd
 import shutil
+import tempfile
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -18,7 +19,12 @@ from meshkit_chaos.environments.commands import processes
 from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
-from meshkit_chaos.environments.kinds.process.users import account_to_switch_to, user_switch_unavailable_reason
+from meshkit_chaos.environments.kinds.process.users import (
+    Account,
+    account_to_switch_to,
+    require_access,
+    user_switch_unavailable_reason,
+)
 from meshkit_chaos.faults import Impose, Kill, MovedClock, Pause, Resume, Start, Stop
 from meshkit_chaos.slo import Duration
 
@@ -194,6 +200,23 @@ def test_inaccessible_program_is_reported(tmp_path: Path) -> None:
             _nothing,
             SERVERS.replace('{name: load, command: [sleep, "300"]}', f"{{name: load, command: [{program}]}}"),
         )
+
+
+@pytest.mark.parametrize("linked", ["the program", "its directory"])
+def test_link_through_an_inaccessible_directory_is_reported(linked: str) -> None:
+    """The user can reach both the first link and the final target, but not the link between them."""
+    stranger = Account(name="stranger", uid=54321, gid=54321, groups=(), home="/")
+    with tempfile.TemporaryDirectory() as name:  # pytest's own directories are private
+        folder, is_program = Path(name), linked == "the program"
+        folder.chmod(0o755)
+        (folder / "private").mkdir(mode=0o700)
+        (folder / "private/hop").symlink_to("/bin/sh" if is_program else "/bin")
+        (folder / "link").symlink_to("private/hop")
+        program = folder / ("link" if is_program else "link/sh")
+        with pytest.raises(EnvironmentProblem, match=f"has no access to {folder / 'private'}"):
+            require_access(stranger, program)
+        (folder / "private").chmod(0o755)
+        require_access(stranger, program)
 
 
 @as_root

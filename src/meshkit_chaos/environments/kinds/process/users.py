@@ -105,12 +105,11 @@ def user_switch_unavailable_reason() -> str:
 
 def require_access(account: Account, program: Path) -> None:
     """Raise EnvironmentProblem if a user may not execute a program."""
-    for file in (program, program.resolve()):
-        if blocked := _first_blocked_directory(account, file) or (not _may_execute(account, file) and file):
-            raise EnvironmentProblem(
-                f"{program} cannot be started, because user {account.name!r} has no access to {blocked}",
-                hint="move the program to a directory that all users can access and run `chmod a+rx` on it, or change `user`",
-            )
+    if blocked := _first_blocked_directory(account, program) or (not _may_execute(account, program) and program.resolve()):
+        raise EnvironmentProblem(
+            f"{program} cannot be started, because user {account.name!r} has no access to {blocked}",
+            hint="move the program to a directory that all users can access and run `chmod a+rx` on it, or change `user`",
+        )
 
 
 def can_reach_path(account: Account | None, file: str) -> bool:
@@ -118,9 +117,16 @@ def can_reach_path(account: Account | None, file: str) -> bool:
     return account is None or _first_blocked_directory(account, Path(file)) is None
 
 
-def _first_blocked_directory(account: Account, folder: Path) -> Path | None:
-    """Return the first ancestor of a path that the user may not traverse, or None. The path itself is not checked."""
-    return next((parent for parent in reversed(folder.absolute().parents) if not _may_execute(account, parent)), None)
+def _first_blocked_directory(account: Account, path: Path) -> Path | None:
+    """Return the first directory on the way to a path that the user may not traverse, following links as the kernel does."""
+    path = path.absolute()
+    for step in (*reversed(path.parents), path):
+        is_link = step.is_symlink() and step.exists()  # a loop of links does not exist
+        if is_link and (blocked := _first_blocked_directory(account, step.parent / step.readlink())):
+            return blocked
+        if step != path and not _may_execute(account, step):
+            return step
+    return None
 
 
 def _may_execute(account: Account, path: Path) -> bool:
