@@ -6,15 +6,15 @@ mesh's directory holds one word for each upcoming call: ``fails``, ``lies``, ``h
 
 import contextlib
 import importlib.util
-import json
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
+
+import httpx2
 
 from meshkit_chaos.environments.commands.processes import read_process_stat
 from meshkit_chaos.environments.supervisor_lever import connect_supervisord
@@ -183,9 +183,9 @@ class SupervisedEtcd:
         if self.state(member) != "up":
             return False
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.ports[member][0]}/health", timeout=2) as answer:
-                return json.load(answer)["health"] == "true"
-        except OSError, ValueError, KeyError:
+            url = f"http://127.0.0.1:{self.ports[member][0]}/health"
+            return httpx2.get(url, timeout=2, trust_env=False).json()["health"] == "true"
+        except httpx2.HTTPError, ValueError, KeyError:
             return False
 
     def until_whole(self, *, within: float) -> list[str]:

@@ -1,18 +1,16 @@
 """Tests of the Grafana dashboard and the alert rules against a real Prometheus and a real PostgreSQL."""
 
 import contextlib
-import json
 import re
 import shutil
 import socket
 import subprocess
 import time
-import urllib.parse
-import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import httpx2
 import pytest
 import sqlalchemy as sa
 from dashboard_server import serve_history
@@ -29,7 +27,6 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(shutil.which("promtool") is None, reason="apt-get install prometheus: a real one is asked"),
 ]
-NO_PROXY_OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 @contextlib.contextmanager
@@ -56,19 +53,21 @@ def run_prometheus(target: str, folder: Path) -> Iterator[str]:
 
 
 def query_prometheus(url: str, path: str, **fields: str) -> Any:
-    with NO_PROXY_OPENER.open(f"{url}/api/v1/{path}?{urllib.parse.urlencode(fields)}", timeout=300) as answer:
-        return json.load(answer)["data"]
+    return httpx2.get(f"{url}/api/v1/{path}", params=fields, timeout=300, trust_env=False).raise_for_status().json()["data"]
 
 
-def poll_until(look: Any, *, seconds: float = 60) -> Any:
-    """Call ``look`` until it returns a non-empty value. Connection errors from a starting server are ignored."""
+def firing_alerts(url: str) -> set[str]:
+    return {alert["labels"]["alertname"] for alert in query_prometheus(url, "alerts")["alerts"] if alert["state"] == "firing"}
+
+
+def poll_until(check: Callable[[], None], *, seconds: float = 120) -> None:
+    """Repeat a check until it passes. Prometheus needs time to start, and a scrape can time out on a busy machine."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
-        with contextlib.suppress(OSError):
-            if found := look():
-                return found
+        with contextlib.suppress(httpx2.HTTPError, AssertionError):
+            return check()
         time.sleep(0.3)
-    raise AssertionError("nothing came")
+    return check()
 
 
 def test_no_panel_is_empty(tmp_path: Path) -> None:
@@ -89,16 +88,14 @@ def test_no_panel_is_empty(tmp_path: Path) -> None:
             serve_history(held, policy=tmp_path / "chaos-gate.yaml") as client,
             run_prometheus(f"127.0.0.1:{client.port}", tmp_path) as url,
         ):
-            poll_until(lambda: query_prometheus(url, "query", query="meshkit_chaos_build_info")["result"])
-            assert [text for text in prometheus_queries() if not query_prometheus(url, "query", query=text)["result"]] == []
-            firing = poll_until(
-                lambda: {
-                    one["labels"]["alertname"] for one in query_prometheus(url, "alerts")["alerts"] if one["state"] == "firing"
-                }
-            )
-            assert {"ChaosRunsStopped", "ChaosNightMissed"} <= firing
-            assert "ChaosEnvironmentDirty" not in firing
-            assert "ChaosMetricsMissing" not in firing
+
+            def check() -> None:
+                assert [text for text in prometheus_queries() if not query_prometheus(url, "query", query=text)["result"]] == []
+                firing = firing_alerts(url)
+                assert {"ChaosRunsStopped", "ChaosNightMissed"} <= firing
+                assert firing.isdisjoint({"ChaosEnvironmentDirty", "ChaosMetricsMissing"})
+
+            poll_until(check)
 
 
 def prometheus_queries() -> list[str]:
