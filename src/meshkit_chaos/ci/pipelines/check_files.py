@@ -57,7 +57,8 @@ def check_pipeline_files(
 def _find_pipeline_files(paths: tuple[Path, ...], project: ProjectSettings) -> list[Path]:
     """Expand files and directories into pipeline YAML files. Without paths, use the standard locations and the release jobs."""
     if not paths:
-        standard = (path for platform in PLATFORMS.values() for glob in platform.file_patterns for path in Path().glob(glob))
+        patterns = (pattern for platform in PLATFORMS.values() for pattern in platform.file_patterns)
+        standard = (path for pattern in patterns for path in project.folder.glob(pattern))
         declared = (project.folder / release.file for release in project.release_jobs or ())
         return sorted({path.resolve(): path for path in (*filter(Path.is_file, declared), *standard)}.values())
     found: list[Path] = []
