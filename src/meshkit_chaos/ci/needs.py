@@ -22,12 +22,12 @@ def list_file_needs(file: Path, environment: Path | None, selection: Selection) 
         chosen = selection.shard.part(chosen) if selection.shard else chosen
         driver = load_driver(description)
         of_faults = [need for scenario in chosen for need in driver.list_scenario_needs(description, scenario)]
-        return [*driver.list_deployment_needs(description), *of_faults]
+        return [*driver.list_deployment_needs(description), *of_faults] if chosen else []
     return []
 
 
-def list_project_needs(project: ProjectSettings, environments: Iterable[str]) -> Iterator[Need]:
-    """Yield the needs of all scenarios in each environment. An empty name stands for the one that a scenario file names."""
+def list_project_needs(project: ProjectSettings, environments: Iterable[str], tags: tuple[str, ...] = ()) -> Iterator[Need]:
+    """Yield the scenarios' needs in each environment. An empty name stands for the one that a scenario file names."""
     for name in environments:
         for file in project.scenarios:
-            yield from list_file_needs(project.folder / file, project.folder / name if name else None, Selection())
+            yield from list_file_needs(project.folder / file, project.folder / name if name else None, Selection(tags=tags))

@@ -125,6 +125,64 @@ def test_only_the_jobs_of_an_environment_get_its_privileges(own_state):
     assert [".chaos-docker" in names for names in extended] == [False, False, True]
 
 
+def write_tagged_project(environment, fault):
+    """Write a smoke scenario that needs no privilege, and a second file whose untagged scenario needs one."""
+    write_project(environment, fault, folder=Path("more"))
+    write_project(PROCESSES, "kill")
+    file = Path("chaos-scenarios.yaml")
+    file.write_text(file.read_text().replace("title:", "tags: [smoke], title:"))
+    return "--file=chaos-scenarios.yaml", "--file=more/chaos-scenarios.yaml", "--tag=smoke"
+
+
+@pytest.mark.parametrize(
+    ("environment", "fault", "word"),
+    [(PROCESSES + "network: isolated\n", "partition", "userns"), (PROCESSES, "cpu-pressure", "--sudo")],
+)
+def test_the_nightly_job_gets_only_what_its_tags_select_on_github(own_state, capsys, environment, fault, word):
+    """The on-demand job can run any scenario. The check notices when a scenario joins the nightly run."""
+    Path("chaos-project.yaml").write_text("version: 1\nrelease_jobs: []\n")
+    files = generate("github", *write_tagged_project(environment, fault))
+    assert [word in files[f".github/workflows/chaos-{name}.yml"] for name in ("nightly", "on-demand")] == [False, True]
+    assert (run(["pipelines", "check"]), "MP13" in "".join(capsys.readouterr())) == (0, False)
+    file = Path("more/chaos-scenarios.yaml")
+    file.write_text(file.read_text().replace("title:", "tags: [smoke], title:"))
+    assert (run(["pipelines", "check"]), "MP132" in "".join(capsys.readouterr())) == (0, True)
+    assert word in generate("github")[".github/workflows/chaos-nightly.yml"]
+
+
+def test_the_nightly_job_gets_only_what_its_tags_select_on_azure(own_state):
+    """The two kinds of job share their steps, so the step has a condition."""
+    files = generate("azure", *write_tagged_project(PROCESSES + "network: isolated\n", "partition"))
+    (step,) = (
+        step for step in parse_pipeline_yaml(files["azure-pipelines/chaos-run-steps.yml"])["steps"] if "sysctl" in str(step)
+    )
+    assert list(step) == ["${{ if ne(parameters.trigger, 'nightly') }}"]
+
+
+def test_the_nightly_job_gets_only_what_its_tags_select_on_gitlab(own_state):
+    """Only the on-demand job gets the Docker Engine."""
+    text = generate("gitlab", *write_tagged_project(COMPOSE, "kill"))[".gitlab/chaos.yml"]
+    extended = dict(re.findall(r"^chaos-(run|on-demand):\n  extends: (.*)", text, re.MULTILINE))
+    assert {job: ".chaos-docker" in names for job, names in extended.items()} == {"run": False, "on-demand": True}
+
+
+@pytest.mark.parametrize(
+    ("url", "code"),
+    [
+        ("https://ci:hunter2@git.invalid/x", 4),
+        ("https://hunter2@git.invalid/x", 4),
+        ("https://ci:${TOKEN}@git.invalid/x", 0),
+        ("https://git.invalid:8443/x@v1", 0),
+        ("ssh://git@git.invalid/x", 0),
+    ],
+)
+def test_a_credential_in_the_install_command_is_rejected(own_state, capsys, url, code):
+    """It is neither written nor printed."""
+    write_project(PROCESSES, "kill")
+    assert run(["pipelines", "init", "github", f"--install=pip install git+{url}", "--install-secret=TOKEN"]) == code
+    assert "hunter2" not in "".join((*capsys.readouterr(), *(path.read_text() for path in Path().rglob("*.yml"))))
+
+
 def test_gitlab_replaces_the_shell_that_held_the_secrets(own_state):
     """/proc would still show the variables that the shell has unset."""
     write_project(PROCESSES, "kill")
@@ -207,6 +265,7 @@ def test_a_project_in_a_subdirectory_gets_pipelines_in_the_root(own_state, monke
     for _ in range(2):
         assert run(["pipelines", "init", "github", "--force", "--simulated=simulated-mesh.yaml"]) == 0
         assert run(["lint"]) == 0
+    assert run(["pipelines", "check"]) == 0
     project = parse_pipeline_yaml((own_state / "chaos-project.yaml").read_text())
     assert project["inputs"] == ["services/store/conf", "services/shared"]
     assert project["simulated"] == "services/store/simulated-mesh.yaml"

@@ -15,10 +15,12 @@ _LINE: Final = re.compile(r"# Needs: (?P<privilege>.+?), for (?P<causes>.+)")
 
 def format_needs(settings: PipelineSettings) -> Iterator[str]:
     """Yield a comment line for each privilege that an environment needs."""
+    nightly = dict(settings.for_nightly.needs)
     for name, needs in settings.needs:
         for privilege in sorted(privileges_of(needs)):
             causes = ", ".join(dict.fromkeys(need.what for need in needs if privilege in need.privileges))
-            yield f"# Needs: {describe_privileges([privilege])}{f' in {name}' if name else ''}, for {causes}"
+            where = f" in {name}" * bool(name) + " on demand" * (privilege not in privileges_of(nightly.get(name, needs)))
+            yield f"# Needs: {describe_privileges([privilege])}{where}, for {causes}"
 
 
 def describe_changed_needs(recorded: Iterable[str], current: Iterable[str]) -> Iterator[str]:

@@ -9,7 +9,7 @@ from itertools import product
 from math import ceil
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.environments.needs import Need, Privilege, privileges_of
@@ -26,6 +26,7 @@ from meshkit_chaos.slo import Duration
 
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _EXPRESSION: Final = re.compile(r"\$\{\{|\$\(|##vso|::")
+_LITERAL_LOGIN: Final = re.compile(r"https?://[^\s/@$]+@")
 _PYTHON_VERSION: Final = re.compile(r"[\w.<>=^~* -]+")
 
 
@@ -72,6 +73,16 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     compare_privileges: frozenset[Privilege] = frozenset()
     needs: tuple[tuple[str, tuple[Need, ...]], ...] = ()
     """The needs behind these privileges, by environment. An empty name stands for those that the scenario files name."""
+    tagged_needs: tuple[tuple[str, tuple[Need, ...]], ...] = ()
+    """The same for only the scenarios that have the project's tags, if it has any."""
+
+    @property
+    def for_nightly(self) -> PipelineSettings:
+        """The settings of the nightly jobs, which select scenarios by tag. An on-demand job can run any scenario."""
+        if not self.tagged_needs:
+            return self
+        privileges = privileges_of(need for _, needs in self.tagged_needs for need in needs)
+        return structs.replace(self, needs=self.tagged_needs, privileges=privileges)
 
     def places_without(self, privilege: Privilege) -> list[str]:
         """Return the project's clusters, or else its environments, whose scenarios do not need a privilege."""
@@ -170,6 +181,11 @@ def validate_settings(settings: PipelineSettings) -> PipelineSettings:
         raise UsageError(
             f"--install {invalid[0]!r} contains a CI expression",
             hint="use plain shell, with one line per --install option; for a secret, write $NAME and add --install-secret NAME",
+        )
+    if any(map(_LITERAL_LOGIN.search, settings.install)):
+        raise UsageError(
+            "a URL in --install has a password or token before its `@`, which would be committed with the pipelines",
+            hint="write $NAME in its place, and add --install-secret NAME; if it is only a user name, remove it",
         )
     if not _PYTHON_VERSION.fullmatch(settings.python):
         raise UsageError(f"--python {settings.python!r} is not a Python version", hint="for example, 3.15")

@@ -261,7 +261,7 @@ def bisect_command(
     project = read_job_project(job, holds_secrets=holds_secrets)
     deepen_checkout(project.history)
     restart_without_tokens()
-    if sudo and _restart_for_project(steps, None):
+    if sudo and _restart_for_project(steps, None, tags=project.tags):
         return
     searches = list(product(select_targets(project, None, None), project.scenarios))
     absolute = [folder.resolve() for folder in folders or (Path("chaos-gate"),)]
@@ -278,10 +278,10 @@ def _restart(steps: Steps, privileges: Collection[Privilege]) -> bool:
     return code is not None
 
 
-def _restart_for_project(steps: Steps, environment: str | None) -> bool:
+def _restart_for_project(steps: Steps, environment: str | None, *, tags: tuple[str, ...] = ()) -> bool:
     project = project_or_defaults()
     names = (environment,) if environment else project.all_environments or ("",)
-    return _restart(steps, missing_privileges(list_project_needs(project, names)))
+    return _restart(steps, missing_privileges(list_project_needs(project, names, tags)))
 
 
 def _privileges_to_recover() -> tuple[Privilege, ...]:

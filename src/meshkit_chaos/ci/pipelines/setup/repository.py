@@ -90,6 +90,7 @@ def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapp
     channels = load_route_secrets(project, platform.name) if project.routes else ()
     nightly, compared = project.all_environments or ("",), list(filter(None, [options.get("compare")]))
     needs = {name: tuple(list_project_needs(project, [name])) for name in (*nightly, *compared)}
+    tagged = {name: tuple(list_project_needs(project, [name], project.tags)) for name in nightly if project.tags}
     settings = PipelineSettings(
         project=structs.replace(project, clusters=clusters),
         secrets=tuple(name for name in channels if name != platform.job_token),
@@ -101,6 +102,7 @@ def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapp
         privileges=privileges_of(need for name in nightly for need in needs[name]),
         compare_privileges=privileges_of(need for name in compared for need in needs[name]),
         needs=tuple(needs.items()),
+        tagged_needs=tuple(tagged.items()),
         submodules=(folder / ".gitmodules").is_file(),
         **(_follow_up_schedules(project.schedule) | {name: value for name, value in options.items() if value}),
     )
