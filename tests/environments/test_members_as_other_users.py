@@ -5,6 +5,8 @@ import hashlib
 import os
 import pwd
 import shutil
+import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Awaitable, Callable
@@ -19,6 +21,7 @@ from meshkit_chaos.environments.commands import processes
 from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.programs import require_programs
 from meshkit_chaos.environments.kinds.process.users import (
     Account,
     account_to_switch_to,
@@ -200,6 +203,24 @@ def test_inaccessible_program_is_reported(tmp_path: Path) -> None:
             _nothing,
             SERVERS.replace('{name: load, command: [sleep, "300"]}', f"{{name: load, command: [{program}]}}"),
         )
+
+
+@as_root
+def test_inaccessible_script_is_reported_before_anything_starts(tmp_path: Path) -> None:
+    """The interpreter is accessible, but its argument is not."""
+    (script := tmp_path / "load.sh").write_text("sleep 300\n", encoding="utf-8")
+    tmp_path.chmod(0o700)
+    text = SERVERS.replace('{name: load, command: [sleep, "300"]}', f"{{name: load, command: [sh, {script}]}}")
+    with pytest.raises(EnvironmentProblem, match=f"cannot be read, because user '{USER}' has no access to"):
+        require_programs(parse_test_environment(text))
+
+
+@as_root
+@pytest.mark.skipif(bool(disks_unavailable_reason()), reason="this machine cannot mount a disk")
+def test_disks_need_the_capability_to_mount() -> None:
+    """Root lacks it in many containers."""
+    code = f"from {disks_unavailable_reason.__module__} import disks_unavailable_reason as reason; print(reason())"
+    assert b"CAP_SYS_ADMIN" in subprocess.check_output(["setpriv", "--bounding-set=-sys_admin", sys.executable, "-c", code])
 
 
 @pytest.mark.parametrize("linked", ["the program", "its directory"])

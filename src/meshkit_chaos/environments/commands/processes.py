@@ -148,6 +148,13 @@ def read_process_stat(pid: int) -> tuple[str, int] | None:
     return (fields[0], int(fields[19])) if fields else None
 
 
+def has_capability(number: int) -> bool:
+    """Return whether this process has the Linux capability with this number in its effective set."""
+    status = Path("/proc/self/status").read_text(encoding="utf-8", errors="replace")
+    effective = next((int(line.split()[1], 16) for line in status.splitlines() if line.startswith("CapEff:")), 0)
+    return bool(effective >> number & 1)
+
+
 def parent_pid(pid: int) -> int:
     """Return the pid of a process's current parent, or 0 if the process does not exist."""
     fields = _read_stat_fields(pid)

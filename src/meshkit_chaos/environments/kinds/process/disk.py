@@ -18,7 +18,9 @@ from typing import Final
 
 from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.environments.commands.helper_timeouts import waiting_steps
+from meshkit_chaos.environments.commands.processes import has_capability
 
+_CAP_SYS_ADMIN: Final = 21
 _LOOP: Final = Path("/dev/loop-control")
 _MOUNTS: Final = Path("/proc/self/mountinfo")
 _PATH: Final = f"{os.defpath}:/usr/sbin:/sbin"
@@ -50,7 +52,9 @@ def disks_unavailable_reason() -> str:
         return f"{' and '.join(missing)} cannot be found; install e2fsprogs and mount"
     if not _LOOP.exists():
         return f"{_LOOP} does not exist; in a container, pass that device through"
-    return "" if os.geteuid() == 0 else "only root can mount a file system; run as root"
+    if os.geteuid() != 0:
+        return "only root can mount a file system; run as root"
+    return "" if has_capability(_CAP_SYS_ADMIN) else "root lacks CAP_SYS_ADMIN here; in a container, add that capability"
 
 
 def prepare_for_power_loss(folder: Path) -> None:

@@ -5,12 +5,13 @@ from functools import partial
 from typing import Final
 
 from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.commands.processes import has_capability
 from meshkit_chaos.environments.kinds.process.clocks.compatibility import find_unchangeable_clocks
 from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason
 from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
 from meshkit_chaos.environments.kinds.process.impairments.connections import disconnect_unavailable_reason
 from meshkit_chaos.environments.kinds.process.programs import require_programs
-from meshkit_chaos.environments.kinds.process.users import has_capability, members_with_other_user
+from meshkit_chaos.environments.kinds.process.users import members_with_other_user
 from meshkit_chaos.environments.needs import Need, Privilege
 from meshkit_chaos.environments.network.isolated.client import require_network_support
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, ConditionName

@@ -14,7 +14,11 @@ from meshkit_chaos.environments.kinds.process.clocks.compatibility import requir
 from meshkit_chaos.environments.kinds.process.clocks.libfaketime import find_library
 from meshkit_chaos.environments.kinds.process.executables import require_startable
 from meshkit_chaos.environments.kinds.process.specs import find_binary, find_program
-from meshkit_chaos.environments.kinds.process.users import account_to_switch_to, require_usable_accounts
+from meshkit_chaos.environments.kinds.process.users import (
+    account_to_switch_to,
+    require_reachable_files,
+    require_usable_accounts,
+)
 from meshkit_chaos.environments.templates import environment_values, render, with_variables
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.templates import template_references
@@ -35,6 +39,9 @@ def require_programs(description: EnvironmentDescription, overrides: Mapping[str
         account = account_to_switch_to(user)
         path = os.environ.get("PATH", os.defpath) if own_path is None else _render_early(own_path, values)
         require_startable(Path(find_program(word, description, values, account)), account=account, path=path)
+    for program in description.all_programs:
+        if account := account_to_switch_to(users[program.name]):
+            require_reachable_files(account, filter(None, (_render_early(word, values) for word in program.command[1:])))
     if description.clock and find_library():
         # A preloaded library may replace the allocator.
         for command in dict.fromkeys(member.command[:1] for member in description.members if "LD_PRELOAD" not in member.env):

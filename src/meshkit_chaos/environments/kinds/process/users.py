@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.commands.processes import has_capability
 from meshkit_chaos.environments.commands.tools import user_install_hint
 from meshkit_chaos.environments.kinds.process.directory import Owner
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
@@ -88,13 +89,6 @@ def members_with_other_user(description: EnvironmentDescription) -> frozenset[st
     return frozenset(name for name, user in others.items() if os.geteuid() == 0 or _is_root(user))
 
 
-def has_capability(number: int) -> bool:
-    """Return whether this process has the Linux capability with this number in its effective set."""
-    status = Path("/proc/self/status").read_text(encoding="utf-8", errors="replace")
-    effective = next((int(line.split()[1], 16) for line in status.splitlines() if line.startswith("CapEff:")), 0)
-    return bool(effective >> number & 1)
-
-
 def user_switch_unavailable_reason() -> str:
     """Return why this process cannot start programs as another user, or an empty string if it can."""
     if os.geteuid() != 0:
@@ -110,6 +104,16 @@ def require_access(account: Account, program: Path) -> None:
             f"{program} cannot be started, because user {account.name!r} has no access to {blocked}",
             hint="move the program to a directory that all users can access and run `chmod a+rx` on it, or change `user`",
         )
+
+
+def require_reachable_files(account: Account, arguments: Iterable[str]) -> None:
+    """Raise EnvironmentProblem if an argument names an existing file, such as a script, that the user cannot reach."""
+    for file in (Path(word) for word in arguments if word.startswith(os.sep) and os.path.isfile(word)):  # noqa: PTH113  # never raises
+        if blocked := _first_blocked_directory(account, file):
+            raise EnvironmentProblem(
+                f"{file} cannot be read, because user {account.name!r} has no access to {blocked}",
+                hint="move the file to a directory that all users can access, or change `user`",
+            )
 
 
 def can_reach_path(account: Account | None, file: str) -> bool:
