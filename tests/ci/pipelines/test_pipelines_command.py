@@ -57,10 +57,9 @@ def test_init_prints_the_files_it_wrote(own_state: Path, capsys: pytest.CaptureF
 
 def test_init_reports_missing_yaml_files(own_state: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A misspelt environment file or a missing policy is reported before a nightly run fails because of it."""
-    (own_state / "chaos-scenarios.yaml").write_text("version: 1")
     assert run(["pipelines", "init", "github", "--env", "mish.yaml", "--env", "an-id-of-one-that-is-up"]) == 0
     missing = [line.split()[1] for line in capsys.readouterr().err.splitlines() if "does not exist yet" in line]
-    assert missing == ["mish.yaml", "chaos-gate.yaml"]
+    assert missing == ["chaos-scenarios.yaml", "mish.yaml", "chaos-gate.yaml"]
 
 
 ATTACHED_ENVIRONMENT = """\

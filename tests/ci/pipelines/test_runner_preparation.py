@@ -167,20 +167,47 @@ def test_the_nightly_job_gets_only_what_its_tags_select_on_gitlab(own_state):
 
 
 @pytest.mark.parametrize(
-    ("url", "code"),
+    ("line", "code"),
     [
-        ("https://ci:hunter2@git.invalid/x", 4),
-        ("https://hunter2@git.invalid/x", 4),
-        ("https://ci:${TOKEN}@git.invalid/x", 0),
-        ("https://git.invalid:8443/x@v1", 0),
-        ("ssh://git@git.invalid/x", 0),
+        ("pip install git+https://ci:hunter2@git.invalid/x", 4),
+        ("pip install git+https://hunter2@git.invalid/x", 4),
+        ('pip install "https://files.invalid/x.whl?private_token=hunter2"', 4),
+        ('curl -H "Authorization: Bearer hunter2" -O https://files.invalid/x.whl', 4),
+        ('curl -H "Authorization: Bearer $TOKEN" -O https://files.invalid/x.whl', 0),
+        ('pip install "meshkit-chaos[lab] @ git+https://ci:${TOKEN}@git.invalid/x@1a2b3c"', 0),
+        ("pip install --user git+https://git.invalid:8443/x@v1", 0),
+        ("pip install 'meshkit-chaos @ https://files.invalid/x.whl#sha256=1a2b3c'", 0),
+        ("pip install git+ssh://git@git.invalid/x", 0),
     ],
 )
-def test_a_credential_in_the_install_command_is_rejected(own_state, capsys, url, code):
+def test_a_credential_in_the_install_command_is_rejected(own_state, capsys, line, code):
     """It is neither written nor printed."""
     write_project(PROCESSES, "kill")
-    assert run(["pipelines", "init", "github", f"--install=pip install git+{url}", "--install-secret=TOKEN"]) == code
+    assert run(["pipelines", "init", "github", f"--install={line}", "--install-secret=TOKEN"]) == code
     assert "hunter2" not in "".join((*capsys.readouterr(), *(path.read_text() for path in Path().rglob("*.yml"))))
+
+
+def test_a_hosted_cluster_is_prepared_beside_one_with_its_own_agents(own_state):
+    """On Azure, the run and recovery jobs change only a hosted agent, and only if its cluster needs that."""
+    write_project(PROCESSES, "kill")
+    Path("net.yaml").write_text(PROCESSES + "network: isolated\n")
+    clusters = "{id: hosted, environment: net.yaml}, {id: own, environment: net.yaml, runs_on: [lab]}"
+    Path("clusters.yaml").write_text(f"{{version: 1, clusters: [{clusters}, {{id: plain, environment: web.yaml}}]}}")
+    files = {Path(name).stem: parse_pipeline_yaml(text) for name, text in generate("azure", "--matrix=clusters.yaml").items()}
+    (step,) = (step for step in files["chaos-run-steps"]["steps"] if "sysctl" in str(step))
+    assert list(step) == ["${{ if notIn(parameters.cluster.CLUSTER, 'plain', 'own') }}"]
+    assert ["sysctl" in str(job) for job in files["chaos-recover"]["jobs"]] == [True, False, False]
+
+
+def test_an_invalid_scenario_file_does_not_remove_privileges(own_state, capsys):
+    """Its needs are unknown, so nothing is generated, and the check does not advise that."""
+    write_project(PROCESSES, "cpu-pressure")
+    before, file = generate("github", "--env=web.yaml"), Path("chaos-scenarios.yaml")
+    file.write_text(file.read_text().replace("fault: cpu-pressure", "fault: cpupressure"))
+    assert run(["pipelines", "init", "github", "--force"]) == 4
+    assert {name: Path(name).read_text() for name in before} == before
+    run(["pipelines", "check"])
+    assert "no longer need" not in "".join(capsys.readouterr())
 
 
 def test_gitlab_replaces_the_shell_that_held_the_secrets(own_state):

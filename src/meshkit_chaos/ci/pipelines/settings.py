@@ -12,6 +12,7 @@ from typing import Final
 from msgspec import Struct, structs
 
 from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.base.redaction.settings import CredentialFinder
 from meshkit_chaos.environments.needs import Need, Privilege, privileges_of
 from meshkit_chaos.scenario.project.loader import is_cron
 from meshkit_chaos.scenario.project.settings import (
@@ -26,7 +27,6 @@ from meshkit_chaos.slo import Duration
 
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _EXPRESSION: Final = re.compile(r"\$\{\{|\$\(|##vso|::")
-_LITERAL_LOGIN: Final = re.compile(r"https?://[^\s/@$]+@")
 _PYTHON_VERSION: Final = re.compile(r"[\w.<>=^~* -]+")
 
 
@@ -182,10 +182,10 @@ def validate_settings(settings: PipelineSettings) -> PipelineSettings:
             f"--install {invalid[0]!r} contains a CI expression",
             hint="use plain shell, with one line per --install option; for a secret, write $NAME and add --install-secret NAME",
         )
-    if any(map(_LITERAL_LOGIN.search, settings.install)):
+    if any(map(_has_literal_credential, settings.install)):
         raise UsageError(
-            "a URL in --install has a password or token before its `@`, which would be committed with the pipelines",
-            hint="write $NAME in its place, and add --install-secret NAME; if it is only a user name, remove it",
+            "--install contains a password or token, which would be committed with the pipelines",
+            hint="write $NAME in its place, and add --install-secret NAME; remove a user name without a password from a URL",
         )
     if not _PYTHON_VERSION.fullmatch(settings.python):
         raise UsageError(f"--python {settings.python!r} is not a Python version", hint="for example, 3.15")
@@ -195,6 +195,13 @@ def validate_settings(settings: PipelineSettings) -> PipelineSettings:
     require_shared_storage(settings.project.history, settings.project.artifacts, source_branches=(settings.branch,))
     _check_bisect(settings)
     return settings
+
+
+def _has_literal_credential(line: str) -> bool:
+    """A shell variable or a path may stand in the position of a credential."""
+    finder = CredentialFinder({})
+    finder.text(line)
+    return any("$" not in value and not value.startswith("/") for value in finder.found)
 
 
 def require_plain_paths(option: str, *paths: str) -> None:

@@ -17,7 +17,13 @@ from meshkit_chaos.notify.routes.loader import load_routing
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription, SecretSource
 from meshkit_chaos.scenario.environment.settings import SecretRef
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
-from meshkit_chaos.scenario.input_files import build_document_error, load_environment_if_valid, parse_scenarios, read_document
+from meshkit_chaos.scenario.input_files import (
+    build_document_error,
+    load_environment_if_valid,
+    load_scenarios_alone,
+    parse_scenarios,
+    read_document,
+)
 from meshkit_chaos.scenario.project.settings import Cluster, ProjectSettings, is_file_name
 
 
@@ -88,6 +94,8 @@ def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapp
         else load_environment_secrets(tuple(folder / name for name in environments), platform.name)
     )
     channels = load_route_secrets(project, platform.name) if project.routes else ()
+    for file in filter(Path.is_file, (folder / name for name in project.scenarios)):
+        load_scenarios_alone(file)  # the needs of an invalid file are unknown, and its jobs would lose their privileges
     nightly, compared = project.all_environments or ("",), list(filter(None, [options.get("compare")]))
     needs = {name: tuple(list_project_needs(project, [name])) for name in (*nightly, *compared)}
     tagged = {name: tuple(list_project_needs(project, [name], project.tags)) for name in nightly if project.tags}
