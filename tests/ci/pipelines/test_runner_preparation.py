@@ -187,6 +187,16 @@ def test_a_credential_in_the_install_command_is_rejected(own_state, capsys, line
     assert "hunter2" not in "".join((*capsys.readouterr(), *(path.read_text() for path in Path().rglob("*.yml"))))
 
 
+def test_a_credential_in_recorded_options_is_not_printed(own_state, capsys):
+    """An earlier version may have written it into the header."""
+    write_project(PROCESSES, "kill")
+    generate("github", "--install=pip install https://ci:$TOKEN@files.invalid/x.whl")
+    nightly = Path(".github/workflows/chaos-nightly.yml")
+    nightly.write_text(nightly.read_text().replace("$TOKEN", "hunter2"))
+    assert run(["pipelines", "init", "github", "--force"]) == 4
+    assert "hunter2" not in "".join(capsys.readouterr())
+
+
 def test_a_hosted_cluster_is_prepared_beside_one_with_its_own_agents(own_state):
     """On Azure, the run and recovery jobs change only a hosted agent, and only if its cluster needs that."""
     write_project(PROCESSES, "kill")

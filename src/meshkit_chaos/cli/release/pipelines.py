@@ -226,10 +226,11 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **options:
     project_text = updated_project_text(folder, ci, given, nested, has_pipelines=has_options_header(folder, ci))
     own = {name: value for name, value in (earlier | given).items() if name not in PROJECT_OPTIONS}
     own = {name: tuple(filter(None, value)) if isinstance(value, tuple) else value for name, value in own.items()}
-    if kept := _format_options({name: value for name, value in own.items() if name not in given}):
-        logger.info(f"keeping the options of the existing pipelines: {kept}")
     own["command"] = f"meshkit-chaos pipelines init {platform} {_format_options(own)}".rstrip()
     settings = build_settings(ci, parse_project(folder / PROJECT_FILE, project_text.encode()), own)
+    # Only valid options are printed, because an invalid one may hold a credential.
+    if kept := _format_options({name: value for name, value in own.items() if name not in given}):
+        logger.info(f"keeping the options of the existing pipelines: {kept}")
     texts = render_pipeline_files(platform, settings)
     texts = {name: text for name, text in texts.items() if name not in ci.user_files or not (folder / name).exists()}
     if format_difference(folder, {PROJECT_FILE: project_text}):
