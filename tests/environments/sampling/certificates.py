@@ -12,8 +12,8 @@ def _openssl(folder: Path, *arguments: str) -> None:
 def create_certificates(folder: Path) -> Path:
     """Write ``ca.pem`` and the ``server`` and ``client`` certificates and keys to ``folder``, and return it."""
     key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2")
-    usage = ("-addext", "keyUsage=critical,keyCertSign,cRLSign")
-    _openssl(folder, "req", "-x509", *key, "-keyout", "ca.key", "-out", "ca.pem", "-subj", "/CN=our own authority", *usage)
+    # Like most private authorities, this one has no key usage, which Python requires by default.
+    _openssl(folder, "req", "-x509", *key, "-keyout", "ca.key", "-out", "ca.pem", "-subj", "/CN=our own authority")
     for name, extension in (("server", "subjectAltName=IP:127.0.0.1"), ("client", "subjectAltName=DNS:client")):
         _openssl(folder, "req", *key[:-2], "-keyout", f"{name}.key", "-out", f"{name}.csr", "-subj", f"/CN={name}")
         (folder / f"{name}.ext").write_text(extension, encoding="ascii")
@@ -28,5 +28,6 @@ def server_tls_context(folder: Path, *, asks_for_client: bool) -> ssl.SSLContext
     context.load_cert_chain(folder / "server.pem", folder / "server.key")
     if asks_for_client:
         context.verify_mode = ssl.CERT_REQUIRED
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         context.load_verify_locations(folder / "ca.pem")
     return context

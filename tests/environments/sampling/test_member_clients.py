@@ -10,10 +10,12 @@ import pytest
 from certificates import create_certificates, server_tls_context
 
 from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.base.tls import create_tls_context
 from meshkit_chaos.environments.members.checks import run_check
 from meshkit_chaos.environments.network.http_clients import member_client, require_usable_certificates
 from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.environments.network.pool import _Stream
+from meshkit_chaos.environments.network.proxies import create_outgoing_client
 from meshkit_chaos.environments.sampling.scrape.fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
 from meshkit_chaos.scenario.environment.settings import TlsFiles
 from meshkit_chaos.scenario.loading import load_environment
@@ -191,3 +193,17 @@ def test_a_connection_can_be_closed_again_after_a_cancelled_close():
     with theirs:
         asyncio.run(close_twice(ours))
         assert theirs.recv(1) == b""
+
+
+def test_an_https_proxy_may_have_a_private_ca(certificates: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A proxy's certificate is verified by the same rules as a member's."""
+    monkeypatch.setenv("SSL_CERT_FILE", str(certificates / "ca.pem"))
+    monkeypatch.setenv("no_proxy", "")
+
+    async def work() -> bytes:
+        async with serve_on_loopback(_ready, tls=server_tls_context(certificates, asks_for_client=False)) as url:
+            monkeypatch.setenv("http_proxy", url)
+            async with create_outgoing_client(tls=create_tls_context()) as client:
+                return (await client.get("http://behind-the-proxy.invalid/")).content
+
+    assert asyncio.run(work()) == b"m 1\n"

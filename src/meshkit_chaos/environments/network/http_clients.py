@@ -14,6 +14,7 @@ from typing import Any, Final
 import httpx2
 
 from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.base.tls import create_tls_context
 from meshkit_chaos.environments.network import tcp
 from meshkit_chaos.environments.network.poller import RepeatedGet
 from meshkit_chaos.environments.network.pool import Connect, build_connection_pool
@@ -117,7 +118,7 @@ def tls_context(files: TlsFiles | None, folder: Path, *, of: str) -> ssl.SSLCont
     try:
         if files is None:
             return _default_tls_context(tuple(map(_trust_cache_key, sorted(_TRUST_VARIABLES & os.environ.keys()))))
-        context = ssl.create_default_context(cafile=folder / files.ca) if files.ca else httpx2.create_ssl_context()
+        context = create_tls_context(ca_file=folder / files.ca if files.ca else None)
         if files.certificate:
             context.load_cert_chain(folder / files.certificate, folder / files.key)
     except (OSError, ssl.SSLError) as error:
@@ -137,8 +138,8 @@ def _default_tls_context(trusted: tuple[TrustCacheKey, ...]) -> ssl.SSLContext:
 
     ``trusted`` is only the cache key. The context must not be modified.
     """
-    del trusted  # only a cache key; httpx reads the variables itself
-    return httpx2.create_ssl_context()
+    del trusted  # only a cache key; the variables are read again
+    return create_tls_context()
 
 
 def _trust_cache_key(variable: str) -> TrustCacheKey:

@@ -9,14 +9,25 @@ import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, override
 
 import httpx2
 
 from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.base.tls import create_tls_context
 
 PROXY_HINT: Final = "check HTTPS_PROXY and HTTP_PROXY; list hosts that should be contacted directly in NO_PROXY"
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+
+
+class ProxyAwareClient(httpx2.AsyncClient):
+    """A client that verifies an ``https://`` proxy like any other server. httpx has no option for a proxy from a variable."""
+
+    @override
+    def _init_proxy_transport(self, proxy: httpx2.Proxy, *arguments: Any, **options: Any) -> httpx2.AsyncBaseTransport:
+        if proxy.url.scheme == "https":
+            proxy.ssl_context = create_tls_context()
+        return super()._init_proxy_transport(proxy, *arguments, **options)
 
 
 def create_outgoing_client(*, tls: ssl.SSLContext, timeout: httpx2.Timeout | None = None, **options: Any) -> httpx2.AsyncClient:
@@ -25,7 +36,7 @@ def create_outgoing_client(*, tls: ssl.SSLContext, timeout: httpx2.Timeout | Non
     The client does not follow redirects, because they would leak the credentials.
     """
     try:
-        return httpx2.AsyncClient(verify=tls, trust_env=True, follow_redirects=False, timeout=timeout, **options)
+        return ProxyAwareClient(verify=tls, trust_env=True, follow_redirects=False, timeout=timeout, **options)
     except ImportError as error:
         raise CannotRun(
             "a SOCKS proxy is configured, which needs the package socksio", hint=f"install it, or {PROXY_HINT}"

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.tls import create_tls_context
 from meshkit_chaos.environments.proxy.active_faults import ProxyState
 from meshkit_chaos.environments.proxy.connection import Connection, reset_on_close
 from meshkit_chaos.environments.proxy.control import ControlRequest, FaultCounts, ProxyLaunch, ProxyStatus, control_socket_path
@@ -63,7 +64,7 @@ def _relay_requests(connection: Connection) -> None:
 
 
 def _tls_context(files: TlsFiles, purpose: ssl.Purpose, protocols: tuple[str, ...]) -> ssl.SSLContext:
-    context = ssl.create_default_context(purpose, cafile=files.ca)
+    context = create_tls_context(purpose, ca_file=files.ca)
     context.load_cert_chain(files.certificate, files.key)
     context.set_alpn_protocols(protocols)
     return context

@@ -26,9 +26,11 @@ import msgspec
 from meshkit_chaos.base.clock import Clock
 from meshkit_chaos.base.encodings import plain_utf8
 from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.base.tls import create_tls_context
 from meshkit_chaos.environments.commands.processes import memfd_create
 from meshkit_chaos.environments.commands.tools import capture_output
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, ExecPlugin, KubeContext
+from meshkit_chaos.environments.network.proxies import ProxyAwareClient
 
 _REREAD_AFTER_S: Final = 60
 """The kubelet rotates a pod's token long before it expires."""
@@ -118,9 +120,7 @@ async def _run_exec_plugin(plugin: ExecPlugin, cluster: ClusterEntry) -> _ExecCr
 def build_tls_context(cluster: ClusterEntry, certificate: bytes) -> ssl.SSLContext:
     """Build a TLS context that trusts the cluster's CA and presents the client certificate, if there is one."""
     try:
-        authority = _read_ca_certificate(cluster).decode()
-        tls = ssl.create_default_context(cadata=authority) if authority else httpx2.create_ssl_context()
-        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the default requires extensions that older cluster CAs lack
+        tls = create_tls_context(ca_text=_read_ca_certificate(cluster).decode())
         if cluster.insecure_skip_tls_verify:
             tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         if certificate:
@@ -233,7 +233,7 @@ class ApiConnection:
         if (certificate, pod) not in self._clients:
             cluster = self.context.cluster
             try:
-                self._clients[certificate, pod] = httpx2.AsyncClient(
+                self._clients[certificate, pod] = ProxyAwareClient(
                     verify=build_tls_context(cluster, certificate),
                     proxy=cluster.proxy_url or None,
                     trust_env=httpx2.URL(cluster.server).host not in {"localhost", "127.0.0.1", "::1"},  # as kubectl does
