@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from lab_runs import wait_for
 
+from meshkit_chaos.environments.kinds.compose.firewall import TABLE_PREFIX
 from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_BUILD_CONTEXT
 from meshkit_chaos.environments.kinds.process.specs import find_binary
 from meshkit_chaos.environments.network.isolated.namespaces import CLONE_NEWNET, OWN_NETWORK, enter_namespace
@@ -144,15 +145,18 @@ class PrivateEngine:
         """List all containers, networks, volumes and network rules, without using the tool under test."""
         found = self.docker("ps", "--all", "--format={{.Names}} {{.State}}").splitlines()
         found += set(self.docker("network", "ls", "--format={{.Name}}").split()) - {"bridge", "host", "none"}
-        return sorted([*found, *self.docker("volume", "ls", "--quiet").split(), *self.rules()])
+        return sorted([*found, *self.docker("volume", "ls", "--quiet").split(), *self.rules(), *self.firewalls()])
+
+    def firewalls(self) -> list[str]:
+        """List the nftables tables that block the outbound connections of projects."""
+        return [line for line in run_checked(*self.inside, "nft", "list tables inet").splitlines() if TABLE_PREFIX in line]
 
     def rules(self) -> list[str]:
-        """List the qdiscs and nftables tables other than Docker's own, in the Engine's and its containers' namespaces."""
+        """List the qdiscs and nftables tables of faults, in the Engine's and its containers' namespaces."""
         namespaces = self.container_namespaces.format(folder=self.folder)
         each = f"for n in /proc/self/ns/net {namespaces}/*; do nsenter --net=$n sh -c 'tc qdisc; nft list tables inet'"
-        return [
-            line for line in run_checked(*self.inside, "sh", "-c", f"{each}; done; true").splitlines() if "noqueue" not in line
-        ]
+        lines = run_checked(*self.inside, "sh", "-c", f"{each}; done; true").splitlines()
+        return [line for line in lines if "noqueue" not in line and TABLE_PREFIX not in line]
 
     def clear(self) -> None:
         """Remove all containers, networks and volumes, so that a failed test cannot disturb others."""
@@ -161,5 +165,7 @@ class PrivateEngine:
         if containers := self.docker("ps", "--all", "--quiet").split():
             self.docker("rm", "--force", "--volumes", *containers)
         self.docker("network", "prune", "--force")
+        for table in self.firewalls():
+            run_checked(*self.inside, "nft", f"delete {table}")
         if volumes := self.docker("volume", "ls", "--quiet").split():
             self.docker("volume", "rm", *volumes)

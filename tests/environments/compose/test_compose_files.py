@@ -178,7 +178,7 @@ def test_the_hosts_network_is_never_shaped(corner: Sandbox, engine: PrivateEngin
     run = corner.run("everything")
     assert run.ended(within=180) == 2
     assert "its network (network_mode: host)" in run.said()
-    single = mesh_file.replace("replicas: 3", "replicas: 1") + "accept_risks: [outside-access]\n"
+    single = mesh_file.replace("replicas: 3", "replicas: 1") + "accept_risks: [outside-access, outbound-connections]\n"
 
     async def work() -> None:
         async with deployed(corner.folder, single, compose) as mesh:

@@ -75,7 +75,7 @@ def test_conflicts_with_other_containers_are_detected(
     mounts = (f"-v{tmp_path}/data:/data", f"-v{tmp_path}/compose.yaml:/settings", f"-v{tmp_path}:/source")
     write_project(
         tmp_path,
-        SINGLE_MEMBER_MESH.replace("yaml]", "yaml], shared: [data]") + "accept_risks: [outside-access]\n",
+        SINGLE_MEMBER_MESH.replace("yaml]", "yaml], shared: [data]") + "accept_risks: [outside-access, outbound-connections]\n",
         WITH_SHARED_RESOURCES,
     )
     request = request_for(tmp_path / "mesh.yaml", tmp_path / "environment")

@@ -17,7 +17,7 @@ from meshkit_chaos.slo import Duration, TcpCheck
 from meshkit_chaos.verdict.journal.events import FaultInjected
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
-SINGLE_MEMBER_MESH = MESH.replace("replicas: 3", "replicas: 1") + "accept_risks: [outside-access]\n"
+SINGLE_MEMBER_MESH = MESH.replace("replicas: 3", "replicas: 1") + "accept_risks: [outside-access, outbound-connections]\n"
 SINGLE_SERVICE_COMPOSE = f"services:\n  node:{SERVER}    network_mode: bridge\n"
 KERNEL_CHECK_PROGRAM = """
 import asyncio, sys

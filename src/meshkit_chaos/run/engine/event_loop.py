@@ -110,6 +110,7 @@ class Engine:
         self._run_workloads = partial(self._workloads.run, sink, flush_every_s=flush_every_s, redactor=redactor or Redactor())
         self._steady_state = SteadyStateMonitor(
             indicators=startup_indicators(plan.scenario),
+            hint=kind_of(plan.environment).startup_hint(plan.environment),
             clock=clock,
             live_indicators=lambda: self._collector.live_indicators,
             await_samples=self._await_samples,

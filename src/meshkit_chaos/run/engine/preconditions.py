@@ -8,12 +8,15 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from msgspec import UNSET
+
 from meshkit_chaos.base.clock import Clock
 from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run.engine import messages as do
 from meshkit_chaos.run.engine.live_indicators import LiveIndicators
+from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.model import CheckPrerequisite, IndicatorPrerequisite, MembersPrerequisite, Prerequisite, Scenario
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.indicators import RELAPSE_FACTOR, is_unstable
@@ -35,10 +38,11 @@ def startup_indicators(scenario: Scenario) -> tuple[str, ...]:
 class SteadyStateMonitor:
     """Checks and waits for the steady-state indicators, and reports the results to the state machine.
 
-    ``await_samples`` waits until everything sampled so far is visible.
+    ``await_samples`` waits until everything sampled so far is visible. ``hint`` is recorded with a failed baseline.
     """
 
     indicators: tuple[str, ...]
+    hint: str = ""
     clock: Clock
     live_indicators: Callable[[], LiveIndicators]
     await_samples: Callable[[], Awaitable[None]]
@@ -106,7 +110,8 @@ class SteadyStateMonitor:
             if cut_short and good:  # for a baseline that ended early, record only the cause
                 continue
             held = held and good
-            self.emit(ev.SteadyStateChecked(indicator=name, held=good, detail=detail))
+            hint = UNSET if good else self.hint or UNSET
+            self.emit(ev.SteadyStateChecked(indicator=name, held=good, detail=detail, hint=hint))
         self.notify(do.SteadyStateResult(held))
 
     async def _becomes_unsteady(self, command: do.CheckSteadyState) -> bool:
@@ -129,6 +134,8 @@ async def check_prerequisites(
     all_met = True
     for prerequisite in plan.scenario.prerequisites:
         name, good, detail = await _check_prerequisite(prerequisite, environment, live, clock)
+        if all_met and not good and (hint := kind_of(plan.environment).startup_hint(plan.environment)):
+            detail += f"; {hint}"
         emit(ev.PrerequisiteChecked(name=name, held=good, detail=detail))
         all_met = all_met and good
     return all_met

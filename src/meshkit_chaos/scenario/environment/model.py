@@ -283,6 +283,7 @@ class MembershipDescription(Struct, frozen=True, kw_only=True):
 RiskName = Literal[
     "changed-mounts",
     "data-loss",
+    "outbound-connections",
     "outside-access",
     "pod-replacement",
     "replaced-image",

@@ -70,6 +70,10 @@ class EnvironmentKind:
         """Return how much time a member may need to start beyond the timeout of its readiness check."""
         return Duration(0)
 
+    def startup_hint(self, description: EnvironmentDescription) -> str:
+        """Return advice for a system that does not start or become steady, if the run's own set-up may be the cause."""
+        return ""
+
     def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         """Return the actions (levers), such as kill or pause, that this environment can run on its members."""
         return ()

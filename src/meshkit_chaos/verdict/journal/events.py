@@ -138,12 +138,14 @@ class PrerequisiteChecked(Event, frozen=True, kw_only=True, tag="prerequisite.ch
 
 class SteadyStateChecked(Event, frozen=True, kw_only=True, tag="steady-state.checked"):
     """The baseline phase ended. ``held`` is whether ``indicator`` was good in every sample of that phase. If the baseline was
-    restarted, only the last entry for each indicator counts.
+    restarted, only the last entry for each indicator counts. ``hint`` names a setting of the environment that may be why the
+    indicator was not good.
     """
 
     indicator: str
     held: bool
     detail: str
+    hint: str | UnsetType = UNSET
 
 
 class FingerprintTaken(Event, frozen=True, kw_only=True, tag="fingerprint.taken"):

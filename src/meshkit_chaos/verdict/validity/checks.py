@@ -154,6 +154,8 @@ def _judge_steady_indicator(record: Record, scenario: Scenario, indicator: Indic
     if verdict == "invalid" and scenario.steady_state.within.ns:
         sentence += f"; {_describe_no_steady_period(record, scenario)}"
     hint = missing_metrics_hint(record, indicator.query) if verdict != "pass" else ""
+    if verdict != "pass":
+        hint = "; ".join(filter(None, (hint, next((event.hint for _, event in checked if event.hint), ""))))
     if verdict == "invalid" and share and not scenario.steady_state.within.ns:
         hint = "; ".join(filter(None, (hint, "to wait for a steady period, set `steady_state: {within: 30s, …}`")))
     if verdict == "invalid" and share:

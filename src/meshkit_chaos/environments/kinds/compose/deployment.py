@@ -21,6 +21,7 @@ from meshkit_chaos.environments.binaries.installed import (
 from meshkit_chaos.environments.kinds.compose.engine.addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.engine.client import GONE, DockerEngine
 from meshkit_chaos.environments.kinds.compose.engine.containers import PROJECT_LABEL, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.firewall import install_firewall, remove_firewall
 from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_LABEL
 from meshkit_chaos.environments.kinds.compose.project.images import with_named_images
 from meshkit_chaos.environments.kinds.compose.project.isolation import (
@@ -162,7 +163,8 @@ class ProjectDeployment:
         return await _install_for_containers(self._state)
 
     async def isolate(self, survey: Survey) -> None:
-        """Copy the data that the services would otherwise change outside the project."""
+        """Block the project's outbound connections, and copy the data that its services would otherwise change outside it."""
+        await install_firewall(self._containers.engine, self._state)
         model, original = await self._project.load_models()
         services, within = (
             with_named_images(model, original["name"])["services"],
@@ -291,6 +293,7 @@ class ProjectDeployment:
         leftovers = await remove_project(
             self._containers.engine, self._containers.project, anonymous=anonymous, quiet_s=quiet_s
         )
+        leftovers = leftovers or await remove_firewall(self._containers.engine, self._state.description, self._state.marker)
         for version in ("", *VERSIONS):
             await asyncio.to_thread(shutil.rmtree, binaries_directory(self._folder, version), ignore_errors=True)
         return leftovers

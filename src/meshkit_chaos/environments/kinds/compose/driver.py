@@ -30,6 +30,7 @@ from meshkit_chaos.environments.kinds.compose.faults.requirements import (
     prepare_helper_image,
     print_progress,
 )
+from meshkit_chaos.environments.kinds.compose.firewall import explain_missing_firewall, remove_firewall
 from meshkit_chaos.environments.kinds.compose.members.versions import prepare_versions, warn_about_mounts
 from meshkit_chaos.environments.kinds.compose.project.commit_images import build_relocated_images, find_sources
 from meshkit_chaos.environments.kinds.compose.project.runner import ComposeProject
@@ -57,7 +58,7 @@ from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, save_state
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
-from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
+from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of, is_firewalled
 from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
@@ -104,6 +105,7 @@ class ComposeDriver(Driver):
             sys.stderr.writelines(
                 [*(f"warning: {line}\n" for line in survey.warnings), *(f"{line}\n" for line in survey.notes)]
             )
+            await _prepare_firewall(engine, state.description)
             if plan is None:  # no earlier step has completed the description of a persistent environment
                 state = structs.replace(
                     state, description=_with_stop_timeout(state.description, grace_periods((await project.load_models())[0]))
@@ -188,7 +190,8 @@ class ComposeDriver(Driver):
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
         """Remove the Compose project of the environment whose unique id is ``marker``, and describe what remains."""
         async with aclosing(DockerEngine(await detect_engine())) as engine:
-            return await remove_project(engine, project_name_for_marker(marker), anonymous=(), quiet_s=QUIET_S)
+            leftovers = await remove_project(engine, project_name_for_marker(marker), anonymous=(), quiet_s=QUIET_S)
+            return leftovers or await remove_firewall(engine, description, marker)
 
     async def collect_logs(self, environment: StandingEnvironment, into: Path) -> list[LogCollected | ProblemNoted]:
         assert isinstance(environment, ComposeEnvironment)
@@ -260,6 +263,14 @@ def _dry_run_state(description: EnvironmentDescription, engine: Mapping[str, str
         may_run=frozenset(),
     )
     return resolve_state(request, engine)
+
+
+async def _prepare_firewall(engine: DockerEngine, description: EnvironmentDescription) -> None:
+    if is_firewalled(description):
+        try:
+            await ensure_helper_image(engine, compose_settings_of(description).helper_image)
+        except EnvironmentProblem as error:
+            raise explain_missing_firewall(error, description) from error
 
 
 async def _is_podman() -> bool:

@@ -6,7 +6,7 @@ another process, even after a reboot. An unresponsive Engine is always an error,
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -39,6 +39,7 @@ from meshkit_chaos.environments.kinds.compose.faults.requirements import (
     uses_action,
 )
 from meshkit_chaos.environments.kinds.compose.faults.resources import RESOURCES, ContainerLimits
+from meshkit_chaos.environments.kinds.compose.firewall import install_firewall
 from meshkit_chaos.environments.kinds.compose.helper_containers import PROCESS_SIGNALS, HelperContainers
 from meshkit_chaos.environments.kinds.compose.members.addresses import AddressBook
 from meshkit_chaos.environments.kinds.compose.members.lifecycle import ContainerLifecycle, LifecycleHooks, timeout_for_check
@@ -104,7 +105,7 @@ from meshkit_chaos.faults.actions import EndRollout, RollOut, SelectVersion, Ver
 from meshkit_chaos.faults.link_policy import UNLISTED
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
 from meshkit_chaos.plan.upgrades import has_upgrade
-from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
+from meshkit_chaos.scenario.environment_kinds.compose.kind import KIND, compose_settings_of
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.slo.workload import Workload
@@ -198,21 +199,31 @@ class ComposeEnvironment:
             save_state(self._folder, self.state)
         await self._deployment.isolate(self._survey)
         await self._start_proxies()
-        await self._deployment.up(await self._routes.location())
+        with self._adding_startup_hint():
+            await self._deployment.up(await self._routes.location())
         if self._plan is not None and has_upgrade(self._plan.scenario):
             require_replaceable(await self.containers.all(), self.capabilities().members)
         if self._prepared_versions:
             await require_visible_code(self.containers, self._prepared_versions)
-        await self._run_setup_clients()
-        await _gather_fail_fast(map(self._wait_until_ready, {*await self.containers.all(), *self._specs}))
+        with self._adding_startup_hint():
+            await self._run_setup_clients()
+            await _gather_fail_fast(map(self._wait_until_ready, {*await self.containers.all(), *self._specs}))
+            for service in self._description.all_proxies:
+                await self._proxies.wait_for_service(service, self._settings.within)
         if self._plan is not None and uses_action(self._plan, "shape"):
             await self._links.prestart_helpers(unlisted=affects_everyone(self._plan))
         if self._plan is not None and uses_action(self._plan, "hit-process"):
             await _gather_fail_fast(table.running() for table in self._processes.values())
-        for service in self._description.all_proxies:
-            await self._proxies.wait_for_service(service, self._settings.within)
         await self._incidents.note_deployment()
         return await self.members()
+
+    @contextlib.contextmanager
+    def _adding_startup_hint(self) -> Iterator[None]:
+        try:
+            yield
+        except EnvironmentProblem as error:
+            error.hint = "; ".join(filter(None, (error.hint, KIND.startup_hint(self._description))))
+            raise
 
     async def _start_proxies(self) -> None:
         for service, gateways in (await self._deployment.create_proxy_networks(await self._routes.location())).items():
@@ -256,6 +267,7 @@ class ComposeEnvironment:
                     concerns += warn_about_mounts(one["Source"] for one in mounts if one["Type"] == "bind")
                 self._warnings = require_accepted(concerns, self.state.description)
             await prepare_helper_image(self.containers.engine, self._settings.helper_image, plan, persistent=True)
+            await install_firewall(self.containers.engine, self.state)  # a reboot of the Docker host removes it
         except EnvironmentProblem as error:
             hint = f"run `meshkit-chaos env down {self.state.id}`, and then `env up` again"
             raise CannotRun(

@@ -21,6 +21,11 @@ from meshkit_chaos.environments.link_rules.rules import NETWORK_HELPER_SCRIPT
 
 HELPER_LABEL: Final = "meshkit-chaos.helper-of"
 HELPER_BUILD_CONTEXT: Final = Path(__file__).with_name("helper_image")
+NETWORK_ADMIN_OPTIONS: Final = (
+    *("--cap-drop=ALL", "--cap-add=NET_ADMIN", "--security-opt=no-new-privileges", "--read-only"),
+    *("--user=0", "--entrypoint=sh"),
+)
+"""The options of ``docker run`` for a helper's shell that may only change its network."""
 _TIMEOUT_S: Final = 20
 
 

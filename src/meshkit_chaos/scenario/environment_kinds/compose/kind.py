@@ -11,9 +11,16 @@ from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, LINK
 from meshkit_chaos.scenario.model import PlanRejection, Scenario
 from meshkit_chaos.slo import Duration
 
+OUTBOUND_RISK: Final = "outbound-connections"
+
 
 def compose_settings_of(description: EnvironmentDescription) -> ComposeSettings:
     return description.settings_as(ComposeSettings)
+
+
+def is_firewalled(description: EnvironmentDescription) -> bool:
+    """Return whether the environment is a copy of a project whose connections to the outside are blocked."""
+    return not compose_settings_of(description).project and OUTBOUND_RISK not in (description.accepted_risks or ())
 
 
 class ComposeKind(EnvironmentKind):
@@ -39,6 +46,14 @@ class ComposeKind(EnvironmentKind):
         """Return how long Docker's health check may take, if a member or dependency has no readiness check of its own."""
         checks = (description.ready, *(dependency.ready for dependency in description.dependencies))
         return compose_settings_of(description).within if None in checks else Duration(0)
+
+    def startup_hint(self, description: EnvironmentDescription) -> str:
+        if not is_firewalled(description):
+            return ""
+        return (
+            "the run blocks connections to the outside, so if a service downloads something at its start, add "
+            f"`accept_risks: [{OUTBOUND_RISK}]` to {description.path}"
+        )
 
     def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         """Return the actions (levers) that work on containers: process and network actions, and leave and

@@ -65,13 +65,13 @@ class ComposeProjectText(StrictModel):
         examples=[["./coverage"]],
     )
     host_ports: list[Annotated[int, Field(ge=1, le=65_535)]] | None = optional_key(
-        "The ports of the host that services connect to. Published ports in this list keep their numbers in a run. Required, "
-        "even as an empty list, if a service names the host.",
+        "The ports of the host that services connect to. A run blocks the others. Published ports in this list keep their "
+        "numbers in a run. Required, even as an empty list, if a service names the host.",
         examples=[[7001, 7002]],
     )
     helper_image: Line | None = optional_key(
-        "The image that injects network faults. It must have `sh`, `sleep`, `nft` and `tc`. The default image is built on "
-        "first use.",
+        "The image that blocks outbound connections and injects network faults. It must have `sh`, `sleep`, `nft` and `tc`. "
+        "The default image is built on first use.",
         ComposeSettings.helper_image,
     )
 

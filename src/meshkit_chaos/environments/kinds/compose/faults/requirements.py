@@ -7,7 +7,7 @@ from typing import Final
 from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.commands.tools import capture_output
 from meshkit_chaos.environments.kinds.compose.engine.client import DockerEngine, build_docker_env
-from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_BUILD_CONTEXT
+from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_BUILD_CONTEXT, NETWORK_ADMIN_OPTIONS
 from meshkit_chaos.environments.kinds.compose.project.runner import IMAGE_TIMEOUT_S
 from meshkit_chaos.environments.link_rules.rules import QDISCS_BY_FAULT
 from meshkit_chaos.faults import CATALOGUE, LeverName
@@ -19,13 +19,6 @@ _FEATURE_TESTS: Final = {
     "htb": "tc qdisc replace dev lo root handle 1: htb",
     "netem": "tc qdisc replace dev lo root handle 2: netem",
 }
-_CONFINEMENT_OPTIONS: Final = (
-    "--network=none",
-    "--cap-drop=ALL",
-    "--cap-add=NET_ADMIN",
-    "--security-opt=no-new-privileges",
-    "--read-only",
-)
 
 
 def list_network_faults(plan: Plan) -> list[str]:
@@ -84,7 +77,7 @@ async def prepare_helper_image(engine: DockerEngine, image: str, plan: Plan, *, 
 
 
 async def ensure_helper_image(engine: DockerEngine, image: str) -> None:
-    """Make sure that Docker has the image of the helper container that injects network faults.
+    """Make sure that Docker has the image of the helper containers.
 
     The default image is built, and a custom image is pulled. Raises EnvironmentProblem.
     """
@@ -111,7 +104,7 @@ async def find_missing_kernel_features(engine: DockerEngine, image: str) -> dict
     created but not started. Raises EnvironmentProblem.
     """
     script = "; ".join(f"said=$({line} 2>&1) || echo {feature} $said" for feature, line in _FEATURE_TESTS.items())
-    argv = ("docker", "run", "--rm", *_CONFINEMENT_OPTIONS, "--user=0", "--entrypoint=sh", "--", image, "-fc", script)
+    argv = ("docker", "run", "--rm", "--network=none", *NETWORK_ADMIN_OPTIONS, "--", image, "-fc", script)
     env = build_docker_env(engine.variables)
     output = await capture_output(argv, what=f"the helper container ({image})", env=env, must_finish=True)
     failed = (line.partition(" ") for line in output.decode(errors="replace").splitlines())

@@ -19,6 +19,7 @@ from meshkit_chaos.environments.kinds.compose.engine.containers import (
     ambiguous_name_error,
     to_member_name,
 )
+from meshkit_chaos.environments.kinds.compose.firewall import name_bridges
 from meshkit_chaos.environments.kinds.compose.project.images import with_named_images
 from meshkit_chaos.environments.kinds.compose.project.model import ComposeModel, replica_count
 
@@ -93,6 +94,7 @@ def isolate_project(
         for name, found in (model.get(section) or {}).items():
             if not found.get("external"):
                 found["name"] = f"{project}_{name}"
+    name_bridges(model)
     services, origins = model["services"], _map_containers_to_services(model, members)
     names = {
         name: _container_names(services[origin], name, origin, (project, original.get("name", project)))

@@ -44,7 +44,6 @@ def read_text_files(source: str) -> Iterator[tuple[Path, str]]:
 _IPV4_ADDRESS: Final = re.compile(r"(?<![\w.])(?:\d{1,3}\.){3}[1-9]\d{0,2}(?![\w.]|/\d)")
 _RUN_PROJECT: Final = re.compile(r"(chaos-[0-9a-z]{26})?")
 """Matches the project name of another run, and the empty name of a network that belongs to no project."""
-_BRIDGE_NAME: Final = "com.docker.network.bridge.name"
 
 
 async def list_running_containers(engine: DockerEngine) -> list[Container]:
@@ -160,7 +159,7 @@ def _suggest_testing_in_place(labels: Mapping[str, str]) -> str:
 
 
 def find_network_conflicts(model: ComposeModel, existing: Sequence[Mapping[str, Any]]) -> Iterator[EnvironmentProblem]:
-    """Yield a problem for each external network that is missing, and each fixed subnet or bridge name that is taken."""
+    """Yield a problem for each external network that is missing, and each fixed subnet that is taken."""
     for key, network in (model.get("networks") or {}).items():
         if network.get("external"):
             if not any(network["name"] in (other["Name"], other["Id"]) for other in existing):
@@ -168,11 +167,9 @@ def find_network_conflicts(model: ComposeModel, existing: Sequence[Mapping[str, 
                 yield EnvironmentProblem(message, hint=f"run `docker network create {network['name']}`")
             continue
         subnets = [pool["subnet"] for pool in (network.get("ipam") or {}).get("config") or () if "subnet" in pool]
-        bridge = (network.get("driver_opts") or {}).get(_BRIDGE_NAME)
         for other in existing:
             pools = other["IPAM"]["Config"] or ()
             taken = [f"subnet {subnet}" for subnet in subnets if any(_overlap(subnet, pool["Subnet"]) for pool in pools)]
-            taken += [f"bridge name {bridge}"] if bridge and bridge == (other["Options"] or {}).get(_BRIDGE_NAME) else []
             if taken:
                 yield EnvironmentProblem(
                     f"the network {key} has the fixed {taken[0]}, which the Docker network {other['Name']} already uses",

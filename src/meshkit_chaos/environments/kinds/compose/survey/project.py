@@ -17,6 +17,7 @@ from meshkit_chaos.environments.kinds.compose.engine.podman import require_healt
 from meshkit_chaos.environments.kinds.compose.faults.network import describe_shared_network
 from meshkit_chaos.environments.kinds.compose.faults.processes import describe_shared_processes
 from meshkit_chaos.environments.kinds.compose.faults.requirements import list_network_faults, uses_action
+from meshkit_chaos.environments.kinds.compose.firewall import find_unfiltered_routes
 from meshkit_chaos.environments.kinds.compose.project.images import base_images
 from meshkit_chaos.environments.kinds.compose.project.isolation import (
     ServiceOverrides,
@@ -180,6 +181,7 @@ async def survey_project(
         *_describe_uncopied(places, shared, running),
         *find_label_readers(original, running, engine.name),
         *(Risk("outside-access", text) for text in outside_access),
+        *find_unfiltered_routes(isolated, networks),
         *(
             Risk("replaced-image", f"a run replaces the image {image}, because another Dockerfile needs that name")
             for image in sorted(base_images(model, original["name"]))
