@@ -37,6 +37,9 @@ indicators:
       timeout: 1s
       need: all
     description: every member takes a write from a client that connects anew
+  reloaded:
+    probe: {certificate: true}
+    description: every member serves the certificate that is in its file
 
 scenarios:
   - id: follower-expired
@@ -68,6 +71,7 @@ scenarios:
         hold: 5s
     objectives:
       - {stay: every-member, during: hold, tolerate: 1500ms}
+      - {stay: reloaded, during: hold, tolerate: 2500ms}
 
   - id: wrong-name-unnoticed
     title: No client notices that a member shows the certificate of somebody else

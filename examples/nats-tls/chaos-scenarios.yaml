@@ -17,6 +17,9 @@ indicators:
       timeout: 1s
       need: all
     description: every server tells a new client that it is well
+  reloaded:
+    probe: {certificate: true}
+    description: every member serves the certificate that is in its file
 
 scenarios:
   - id: rotated-by-a-signal
@@ -25,6 +28,7 @@ scenarios:
       - {fault: certificate-rotated, target: {role: leader}, with: {reconnect: true}, hold: 4s}
     objectives:
       - {stay: healthy, during: hold, tolerate: 1500ms}
+      - {stay: reloaded, during: hold, tolerate: 2500ms}
 
   - id: expired-unnoticed
     title: No client notices that a server's certificate has expired

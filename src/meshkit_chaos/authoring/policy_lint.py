@@ -13,6 +13,7 @@ from meshkit_chaos.gate.policy.selection import select_scenarios
 from meshkit_chaos.scenario.input_files import parse_scenarios, read_document
 from meshkit_chaos.scenario.project.settings import ProjectSettings
 from meshkit_chaos.scenario.yaml.problems import Location
+from meshkit_chaos.verdict.failure_causes import is_cause, possible_causes
 
 
 def lint_policy_objectives(project: ProjectSettings, policy: Policy, at: Location) -> None:
@@ -41,16 +42,21 @@ def _load_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[Define
 def _lint_known_failures(policy: Policy, defined: Sequence[DefinedScenario], *, at: Location) -> None:
     ids = list(dict.fromkeys(one.scenario.id for one in defined))
     for number, known in enumerate(policy.known_failures):
-        objectives = (
-            objective for each in defined if each.scenario.id == known.scenario for objective in each.scenario.objectives
-        )
-        names = list(dict.fromkeys(objective.id for objective in objectives if not objective.informational))
+        scenarios = [each.scenario for each in defined if each.scenario.id == known.scenario]
+        objectives = (objective.id for each in scenarios for objective in each.objectives if not objective.informational)
+        names = list(dict.fromkeys(objectives))
+        causes = list(dict.fromkeys(cause for each in scenarios for cause in possible_causes(each)))
         if known.scenario not in ids:
             message = f"there is no scenario {known.scenario!r}"
             at.child(number, "scenario").report("MC309", message, hint=at.suggest(known.scenario, ids))
-        elif known.objective not in names:
+        elif known.objective not in (*names, *causes):
             message = f"{known.scenario} has no objective {known.objective!r} that counts towards its verdict"
-            hint = at.suggest(known.objective, names) or f"its objectives are {format_list(names)}"
+            listed = (
+                f"its causes are {format_list(causes)}"
+                if is_cause(known.objective)
+                else f"its objectives are {format_list(names)}"
+            )
+            hint = at.suggest(known.objective, [*names, *causes]) or listed
             at.child(number, "objective").report("MC309", message, hint=hint)
 
 

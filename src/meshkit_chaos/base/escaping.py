@@ -63,6 +63,12 @@ def truncate(text: str, width: int) -> str:
     return text if len(text) <= width else text[: max(width - 1, 0)] + "…"
 
 
+def abridge(text: str, width: int) -> str:
+    """Shorten a finding to at most ``width`` characters by cutting its middle, because it may end with a member's last line."""
+    head = width // 3
+    return text if len(text) <= width else f"{text[:head]}…{text[len(text) - (width - head - 1) :]}"
+
+
 # Zero-width spaces stop GitHub and similar sites from linking mentions, issue numbers and bare URLs after rendering.
 _ZERO_WIDTH_SPACE: Final = "&#8203;"
 _MARKUP: Final = re.compile(r"([\\`*_{}\[\]()|~$])")

@@ -8,9 +8,9 @@ from typing import Final, Literal
 from msgspec import Struct, structs
 
 from meshkit_chaos.base.formatting import format_count
+from meshkit_chaos.verdict.failure_causes import CRASH_PREFIX, FAILED_START_PREFIX
 from meshkit_chaos.verdict.model import Measurement, Verdict, VerdictName
-from meshkit_chaos.verdict.repeats.scenario import objective_verdicts
-from meshkit_chaos.verdict.validity.failed_starts import FAILED_START_PREFIX
+from meshkit_chaos.verdict.repeats.scenario import searched_verdicts
 
 TrialPurpose = Literal["reproduce", "search", "confirm", "second step", "compare"]
 MAX_FAILED_STARTS: Final = 5
@@ -79,7 +79,7 @@ def extract_objective_results(verdict: Verdict) -> dict[str, ObjectiveResult]:
     times = {finding.id: finding.measured for finding in findings if finding.about == "objective"}
     return {
         name: _to_objective_result(times[name], failed=outcome == "fail")
-        for name, outcome in objective_verdicts(verdict).items()
+        for name, outcome in searched_verdicts(verdict).items()
         if outcome in ("pass", "fail") or (assumptions_hold and outcome == "inconclusive" and _straddles_limit(times[name]))
     }
 
@@ -112,11 +112,11 @@ def explain_undecided(verdict: Verdict) -> str:
 def explain_indirect_failure(verdict: Verdict) -> str:
     """Return the failure that counts against objectives which did not fail themselves, such as a failed start, if any."""
     failures = [finding for finding in verdict.findings if finding.verdict == "fail" and not finding.informational]
-    blamed = {name for name, outcome in objective_verdicts(verdict).items() if outcome == "fail"}
+    blamed = {name for name, outcome in searched_verdicts(verdict).items() if outcome == "fail"}
     if blamed <= {finding.id for finding in failures}:
         return ""
     causes = (finding for finding in failures if finding.about != "objective")
-    return min(causes, key=lambda finding: not finding.id.startswith(FAILED_START_PREFIX)).sentence
+    return min(causes, key=lambda finding: not finding.id.startswith((FAILED_START_PREFIX, CRASH_PREFIX))).sentence
 
 
 def describe_indirect_failures(trials: Sequence[CommitTrial], *, subject: str) -> Iterator[str]:

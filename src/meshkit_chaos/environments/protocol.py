@@ -15,7 +15,7 @@ from meshkit_chaos.plan import Capabilities, Placement, Plan
 from meshkit_chaos.scenario.environment.settings import VersionSettings
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, Duration
-from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted, RequestsCounted
+from meshkit_chaos.verdict.journal.events import MemberExit, MemberUp, ProblemNoted, RequestsCounted
 
 if TYPE_CHECKING:  # every run waits for its watchdog, which imports this
     import httpx2
@@ -214,6 +214,15 @@ class ReadsOutput(Protocol):
 
     async def last_output(self, member: str) -> str:
         """Return the redacted end of a member's log for a message, or an empty string if it cannot be read."""
+        ...
+
+
+@runtime_checkable
+class ReadsExits(Protocol):
+    """An environment that knows how its members end. In others, any exit of a deployed member counts as a crash."""
+
+    async def last_exit(self, member: str) -> MemberExit | None:
+        """Return how a member's latest main process ended, or None if the member did not end. Raises EnvironmentProblem."""
         ...
 
 

@@ -16,7 +16,7 @@ from meshkit_chaos.base.errors import EnvironmentProblem, UsageError
 from meshkit_chaos.environments.secrets.resolution import secret_reference
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.slo import Check, CommandCheck, HttpCheck, TcpCheck
-from meshkit_chaos.slo.probe import ReadyCheck
+from meshkit_chaos.slo.probe import CertificateCheck, ReadyCheck
 
 _PLACEHOLDER: Final = re.compile(r"\$\{([^{}]*)\}")
 _PORT: Final = re.compile(r":(?:\d|\$\{)")
@@ -75,7 +75,7 @@ def map_check_strings(check: Check, transform: Callable[[str], str]) -> Check:
             )
         case CommandCheck():
             return CommandCheck(argv=tuple(map(transform, check.argv)))
-        case ReadyCheck():
+        case ReadyCheck() | CertificateCheck():
             return check
 
 

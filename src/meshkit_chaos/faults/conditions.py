@@ -46,6 +46,8 @@ class Figure(StrEnum):
     CLOCK_DRIFT = "gains a second"
     CLOCK_DRIFT_REQUESTED = "gains a second as asked"
     CLOCK_READERS = "processes that read it"
+    CERTIFICATE_IN_FILE = "in its file"
+    """1 if the member's file has the replacement."""
     CERTIFICATE_SERVED = "new handshakes get it"
     """1 if new handshakes get the replaced certificate."""
     CERTIFICATE_ERROR = "OpenSSL's reason against it"
@@ -93,6 +95,8 @@ REQUEST_ACTIONS: Final[tuple[ProxyAction, ...]] = ("delay-response", "error", "c
 CertificateVariant = Literal["expired", "rotated", "wrong-name", "other-authority"]
 NOT_MEASURED: Final = "its use of the limit could not be measured: "
 """The prefix of the message for an impact (toll) that is neither proved nor disproved."""
+NEVER_SERVED: Final = "no new TLS handshake returned the replacement"
+"""The prefix of the message for an untrusted certificate that was in the member's file, but that no peer can have seen."""
 
 
 class DescriptorLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-descriptors"):

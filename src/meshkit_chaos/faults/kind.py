@@ -131,6 +131,7 @@ class Fault:
       share a member. A fault that does not silence its targets may be combined with any other.
     * ``instead``: the fault to use in place of this one if a given parameter is set, such as for a single process.
     * ``may_end``: the fault may be combined with others, but may still crash its targets or make them unresponsive.
+    * ``harmless``: despite ``may_end``, an exit of a target while the fault is in effect is a crash.
     * ``strains``: the fault slows a member more often than it crashes it, so a timeout does not show that the member is down.
     * ``starves``: requests queue up in the member, so extra probes would delay its recovery.
     * ``drains``: the fault cordons its targets' nodes or zones, so all other members there become targets too.
@@ -157,6 +158,7 @@ class Fault:
     in_turn: bool = False
     silences: bool = True
     may_end: bool = False
+    harmless: bool = False
     strains: bool = False
     starves: bool = False
     only_members: str = ""

@@ -24,7 +24,7 @@ DEFAULT_FILE: Final = "chaos-scenarios.yaml"
 
 
 class PastObjective(Struct, frozen=True, kw_only=True, gc=False):
-    """The outcome of one objective in one stored run.
+    """The outcome of one objective in one stored run, or another cause by which the run failed, such as a crash.
 
     ``verdict`` takes the run's broken assumptions, outcome and environment into account. ``lo`` and ``hi`` are the measured
     time as an interval, with its ``limit`` and ``resolution``. If only ``hi`` is None, the time is right-censored: more than
@@ -45,9 +45,10 @@ class PastObjective(Struct, frozen=True, kw_only=True, gc=False):
 class RunDetails(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """The parts of a run's evaluation that the verdicts of its objectives do not show.
 
-    ``checks``: the worst verdict of the findings that are not about an objective, with its sentence in ``cause`` unless it is
-    a pass. ``missed``: the objectives that failed by their own measurement. ``excused``: the objectives whose miss was excused.
-    ``busy``: the machine was busy during the run.
+    ``checks``: the worst verdict of the checks that lower every objective's verdict, with its sentence in ``cause`` unless it
+    is a pass. It is ``fail`` only in results that were stored before failed checks had ids of their own. ``missed``: the
+    objectives and causes that failed by their own measurement. ``excused``: the objectives whose miss was excused. ``busy``:
+    the machine was busy during the run.
     """
 
     checks: VerdictName = "pass"

@@ -4,6 +4,7 @@
 """
 
 import difflib
+import fnmatch
 from collections.abc import Iterable, Iterator
 
 from meshkit_chaos.faults import CATALOGUE, Aim, Fault, Shape, parse_size, size_text
@@ -26,7 +27,7 @@ from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual, kind_of
 from meshkit_chaos.scenario.model import MAX_STEPS, STEP_TARGET, FaultStep, PlanRejection, Scenario, count_expanded_steps
 from meshkit_chaos.slo import Duration, Ratio
-from meshkit_chaos.slo.probe import ReadyCheck
+from meshkit_chaos.slo.probe import CertificateCheck, ReadyCheck
 
 _MIN_JOURNALED_DISK = "16mb"
 _TARGET_MEMBERS_HINT = "target members instead, or choose another fault"
@@ -62,7 +63,7 @@ def find_plan_rejections(
         *kind_of(environment).find_rejections(scenario, environment),
         *_check_metrics_source(scenario, environment),
         *_check_workloads(scenario, environment),
-        *_check_ready_probes(scenario, environment),
+        *_check_built_in_probes(scenario, environment),
         *check_objectives_on_proxies(scenario, environment),
     ]
     if (number := count_expanded_steps(scenario.steps)) > MAX_STEPS:
@@ -73,13 +74,19 @@ def find_plan_rejections(
     return (*found, *_check_graph(nodes, capabilities, limit), *find_upgrade_rejections(nodes, environment))
 
 
-def _check_ready_probes(scenario: Scenario, environment: EnvironmentDescription) -> Iterable[PlanRejection]:
-    """Yield a rejection for each probe that reads a status that the environment does not have."""
+def _check_built_in_probes(scenario: Scenario, environment: EnvironmentDescription) -> Iterable[PlanRejection]:
+    """Yield a rejection for each probe that reads a status or a certificate that the environment does not have."""
     for indicator in scenario.indicators:
         if indicator.probe and isinstance(indicator.probe.check, ReadyCheck) and not kind_of(environment).reports_readiness:
             yield PlanRejection(
                 reason=f"the probe {indicator.name} sets `ready`, but kind {environment.kind} has no health status to read",
                 hint="use an `http`, `tcp` or `command` check, or an environment of kind `compose` or `kubernetes`",
+            )
+        has_certificates = environment.certificates is not None or kind_of(environment).virtual
+        if indicator.probe and isinstance(indicator.probe.check, CertificateCheck) and not has_certificates:
+            yield PlanRejection(
+                reason=f"the probe {indicator.name} sets `certificate`, but {environment.path} issues no certificates",
+                hint="add `certificates: {port: …}` to an environment of kind `process`",
             )
 
 
@@ -186,6 +193,11 @@ def _check_allowed_exits(
             yield PlanRejection(
                 step=step.id, key="may_exit", reason=reason, hint=f"for the step's targets, write [{STEP_TARGET}]"
             )
+    names = (*capabilities.members, *environment.dependency_names)
+    for pattern in environment.may_exit or ():
+        if not fnmatch.filter(names, pattern):
+            reason = f"`may_exit` in {environment.path} names {pattern!r}, which matches no member or dependency"
+            yield PlanRejection(step=step.id, key="fault", reason=reason, hint=f"the environment has {', '.join(names)}")
     if step.may_exit and "start" not in capabilities.levers:
         reason = "`may_exit` needs the action start, which this environment does not support"
         hint = kind_of(environment).missing_levers_hint(environment, ("start",))

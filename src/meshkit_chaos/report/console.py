@@ -36,10 +36,10 @@ from meshkit_chaos.report.labels import (
     was_simulated,
     was_torn_down,
 )
+from meshkit_chaos.verdict.failure_causes import find_failure_causes
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.model import InvocationVerdict, Repetition, Verdict, VerdictName
 from meshkit_chaos.verdict.validity.checks import FAULT_FREE_HINT
-from meshkit_chaos.verdict.validity.failed_starts import FAILED_START_PREFIX
 
 _RESET: Final = "\x1b[0m"
 _COLOUR: Final[dict[VerdictName, str]] = {
@@ -184,7 +184,7 @@ def _describe_other_objectives(repetition: Repetition, runs: Sequence[Verdict], 
 
     Otherwise a slow recovery would hide a data loss, or that the data could not be checked. Unless the scenario failed,
     only workloads and excused misses are reported. So are a workload that passed without testing everything, and a
-    member's failed start.
+    cause such as a crash.
     """
     lines: dict[str, str] = {}
     findings = [one for run in runs for one in run.findings if one.about == "objective" and not one.informational]
@@ -198,9 +198,9 @@ def _describe_other_objectives(repetition: Repetition, runs: Sequence[Verdict], 
                 lines.setdefault(finding.id, f"{label}: {one_line(finding.sentence)}")
     for finding in (one for one in findings if one.verdict == "pass" and one.history and one.history.untested):
         lines.setdefault(finding.id, f"note: {one_line(finding.sentence)}")
-    starts = [one for run in runs for one in run.findings if one.id.startswith(FAILED_START_PREFIX) and one.verdict == "fail"]
-    lines = {start.id: f"failed: {one_line(start.sentence)}" for start in starts[:1]} | lines
-    already = {one.id for one in (*findings, *starts) if one_line(one.sentence) in shown}
+    causes = {cause: finding for run in runs for cause, finding in find_failure_causes(run).items()}
+    lines = {finding.id: f"{cause}: {one_line(finding.sentence)}" for cause, finding in causes.items()} | lines
+    already = {one.id for one in (*findings, *causes.values()) if one_line(one.sentence) in shown}
     return [line for name, line in lines.items() if name not in already]
 
 

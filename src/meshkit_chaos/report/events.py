@@ -292,6 +292,9 @@ _SAFETY_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.RequestsFlushed: lambda e: EventDescription(
         "requests", f"{format_count(e.requests, 'request')} of {e.workload}", "noise"
     ),
+    ev.WorkloadVerified: lambda e: EventDescription(
+        "workload", f"checked whether {e.workload} works again, over {format_duration(e.end - e.start)}", "detail"
+    ),
     ev.FinalReadStarted: lambda _: EventDescription("workload", "reading the final state", "main"),
     ev.WorkloadFinished: lambda e: EventDescription(
         "workload", f"{e.workload} has stopped, {'after' if e.final_read else 'without'} a final read", "detail"

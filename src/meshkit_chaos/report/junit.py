@@ -25,6 +25,7 @@ from meshkit_chaos.report.labels import (
     format_measurement,
     format_subject,
 )
+from meshkit_chaos.verdict.failure_causes import cause_of, is_cause
 from meshkit_chaos.verdict.journal.executables import is_simulated
 from meshkit_chaos.verdict.model import (
     Finding,
@@ -34,7 +35,6 @@ from meshkit_chaos.verdict.model import (
     VerdictName,
     worst_verdict,
 )
-from meshkit_chaos.verdict.validity.failed_starts import FAILED_START_PREFIX
 
 _FAILURE_TYPES: Final[dict[VerdictName, str]] = {
     "fail": "objective missed",
@@ -172,18 +172,17 @@ def _informational_lines(runs: Iterable[Verdict]) -> list[str]:
 def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Result, ...]:
     """Return one JUnit case for each objective and each validity check (assumption) of a scenario, across all its runs.
 
-    An indicator that had not recovered after the rollback, and an objective without a result, get a case too.
+    A crash, a failed verification and an objective without a result get a case too.
     """
     grouped: dict[str, list[tuple[Verdict, Finding]]] = {}
     for run in runs:
         for finding in run.findings:
-            unrecovered = finding.verdict == "fail" and finding.id.startswith(("verify-", FAILED_START_PREFIX))
-            if not finding.informational and (finding.about in ("objective", "assumption") or unrecovered):
+            if not finding.informational and (finding.about in ("objective", "assumption") or cause_of(finding)):
                 grouped.setdefault(_case_name(finding), []).append((run, finding))
     cases = [_finding_case(name, repetition=repetition, findings=found) for name, found in grouped.items()]
     for objective, verdict in repetition.objectives.items():
         name = one_line(f"objective: {objective}")
-        if name not in grouped:
+        if name not in grouped and not is_cause(objective):
             result: VerdictName = worst_verdict((verdict, "inconclusive"))
             cases.append(_Result(name=name, verdict=result, headline=f"{objective}: no run has a finding about this objective"))
             grouped[name] = []
@@ -201,8 +200,6 @@ def _finding_case(name: str, *, repetition: Repetition, findings: list[tuple[Ver
     combined = repetition.objectives.get(identity, worst) if about == "objective" else worst
     if repetition.verdict == "pass" and about != "objective":
         combined = "pass"  # the repeat rules allow these; the details still list them
-    if (combined, worst) == ("fail", "pass") and any(run.verdict == "fail" for run, _ in findings):
-        combined = "pass"  # another check of the run failed, and has a case of its own
     sentence = next((f.sentence for _, f in findings if f.verdict == combined), "")
     if not sentence:  # the verdict came from an assumption, not from this objective
         deciding = next((explain_run_verdict(run) for run, _ in findings if run.verdict == combined), repetition.sentence)

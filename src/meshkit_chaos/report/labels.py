@@ -10,6 +10,7 @@ from meshkit_chaos.base.escaping import escape_unprintable, one_line
 from meshkit_chaos.base.formatting import format_count, format_duration, format_interval, format_lower_bound
 from meshkit_chaos.base.redaction.credentials import format_command
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.failure_causes import CRASH_PREFIX, FAILED_START_PREFIX
 from meshkit_chaos.verdict.journal.executables import is_simulated
 from meshkit_chaos.verdict.model import (
     EnvironmentName,
@@ -26,7 +27,6 @@ from meshkit_chaos.verdict.objectives.blind_spots import UNEVALUATED_HINT
 from meshkit_chaos.verdict.objectives.stay import TOLERATED
 from meshkit_chaos.verdict.validity.checks import FAULT_FREE_HINT
 from meshkit_chaos.verdict.validity.environment import REPAIR_HINT, TORN_DOWN_HINT
-from meshkit_chaos.verdict.validity.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.verdict.validity.fault_free import FAULT_FREE_ID
 from meshkit_chaos.verdict.validity.machine_load import MACHINE_RESOURCES_ID
 
@@ -142,7 +142,7 @@ def counting_findings(verdict: Verdict) -> tuple[Finding, ...]:
 def _deciding_findings(verdict: Verdict) -> list[Finding]:
     """Return the findings (results of objectives and checks) that determined a run's verdict, most informative first."""
     found = [finding for finding in counting_findings(verdict) if finding.verdict == verdict.verdict]
-    if causes := [finding for finding in found if finding.id.startswith(FAILED_START_PREFIX)]:
+    if causes := [finding for finding in found if finding.id.startswith((FAILED_START_PREFIX, CRASH_PREFIX))]:
         return causes + [finding for finding in found if finding not in causes]
     if verdict.verdict == "inconclusive" and verdict.outcome in ("aborted", "crashed"):
         return sorted(found, key=lambda finding: finding.about != "outcome")

@@ -7,7 +7,7 @@ inside a Markdown construct. All text from YAML files is escaped.
 from collections.abc import Iterable
 from typing import Final
 
-from meshkit_chaos.base.escaping import escape_markdown, markdown_code, one_line, truncate
+from meshkit_chaos.base.escaping import abridge, escape_markdown, markdown_code, one_line, truncate
 from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.report.labels import (
     OUTCOME_LABELS,
@@ -161,7 +161,7 @@ def _describe_workload_caveat(repetition: Repetition, runs: tuple[Verdict, ...])
 
 def _escape_cell(text: str, width: int = _MAX_CELL_LENGTH) -> str:
     """Shorten text to one line of at most ``width`` characters, and escape it for Markdown."""
-    return escape_markdown(truncate(one_line(text), width))
+    return escape_markdown(abridge(one_line(text), width))
 
 
 def _details_section(

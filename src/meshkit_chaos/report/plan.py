@@ -117,8 +117,8 @@ def _format_parameter(value: ParameterValue) -> str:
 
 
 def _describe_rollback_indicators(plan: Plan) -> str:
-    """Return a clause that lists the indicators that must be good after the rollback, or "" if there are none."""
-    names = plan.scenario.rollback.verify
+    """Return a clause that lists the indicators and workloads that must be good after the rollback, or "" if there are none."""
+    names = (*plan.scenario.verified_indicators, *plan.scenario.verified_workloads)
     return f" and {', '.join(names)} good" if names else ""
 
 

@@ -26,6 +26,7 @@ from meshkit_chaos.run.targets.lease import HeldLease
 from meshkit_chaos.run.targets.per_run import DeployedRunTarget, RunExecutor, ScheduledRun
 from meshkit_chaos.scenario.model import Repeats, Scenario
 from meshkit_chaos.verdict.evaluation import judge, not_run_verdict
+from meshkit_chaos.verdict.failure_causes import cause_of
 from meshkit_chaos.verdict.invocation_log import (
     RUNS,
     AnnouncedScenario,
@@ -74,8 +75,10 @@ def choose_next_run(
 
 
 def without_objectives(run: Verdict, names: Collection[str]) -> Verdict:
-    """Return a run's verdict as it would be without these objectives, such as the gate policy's known failures."""
-    findings = tuple(finding for finding in run.findings if finding.about != "objective" or finding.id not in names)
+    """Return a run's verdict as it would be without these objectives and causes, such as the policy's known failures."""
+    findings = tuple(
+        finding for finding in run.findings if (finding.id if finding.about == "objective" else cause_of(finding)) not in names
+    )
     if len(findings) == len(run.findings):
         return run
     verdict = worst_verdict(finding.verdict for finding in findings if not finding.informational)

@@ -183,12 +183,14 @@ class Rollback(Struct, frozen=True, kw_only=True):
     """The settings for reverting all faults at the end of a run: a timeout, and indicators that must be good afterwards.
 
     ``verify`` includes the steady state's indicators, except those that may stay bad. The members' state is always verified.
-    ``lasting``: how long the indicators must have been good. If it is unset, one good sample is enough.
+    ``lasting``: how long the indicators must have been good. If it is unset, one good sample is enough. ``workloads``: the
+    loads and workloads that must work again; unset if no blocking objective names one, and in plans older than that rule.
     """
 
     within: Duration = Duration(30 * 10**9)
     verify: tuple[str, ...] = ()
     lasting: Duration | UnsetType = UNSET
+    workloads: tuple[str, ...] | UnsetType = UNSET
 
 
 class Repeats(Struct, frozen=True, kw_only=True):
@@ -237,9 +239,40 @@ class Scenario(Struct, frozen=True, kw_only=True):
     @property
     def named_workloads(self) -> frozenset[str]:
         """The names of the workloads that the scenario's objectives and indicators refer to."""
-        checks = (indicator.probe.check for indicator in self.indicators if indicator.probe is not None)
-        measured = (check.workload for check in checks if isinstance(check, WorkloadCheck))
+        measured = self._measured_workloads.values()
         return frozenset((*measured, *(objective.indicator for objective in self.objectives if objective.on_workload)))
+
+    @property
+    def blocking_workloads(self) -> tuple[str, ...]:
+        """The names of the loads and workloads that a blocking objective names, itself or through its indicator."""
+        measured = self._measured_workloads
+        blocking = (objective for objective in self.objectives if not objective.informational)
+        named = {
+            objective.indicator if objective.on_workload else measured.get(objective.indicator)
+            for objective in blocking
+            if objective.on_workload or objective.on_indicator
+        }
+        return tuple(workload.name for workload in self.workloads if workload.name in named)
+
+    @property
+    def verified_workloads(self) -> tuple[str, ...]:
+        """The names of the loads and workloads that must work again after the rollback."""
+        return tuple(name for name in self.blocking_workloads if name in (self.rollback.workloads or ()))
+
+    @property
+    def verified_indicators(self) -> tuple[str, ...]:
+        """The names of the indicators that must be good after the rollback, including those that hold a load's limit."""
+        measured, loads = self._measured_workloads, {workload.name for workload in self.workloads if workload.load}
+        blocking = (
+            objective.indicator for objective in self.objectives if objective.on_indicator and not objective.informational
+        )
+        on_loads = (name for name in blocking if measured.get(name) in loads.intersection(self.verified_workloads))
+        return tuple(dict.fromkeys((*self.rollback.verify, *on_loads)))
+
+    @property
+    def _measured_workloads(self) -> dict[str, str]:
+        checks = ((indicator.name, indicator.probe.check) for indicator in self.indicators if indicator.probe is not None)
+        return {name: check.workload for name, check in checks if isinstance(check, WorkloadCheck)}
 
     @property
     def quiet(self) -> bool:

@@ -31,7 +31,7 @@ from meshkit_chaos.scenario.model import (
 )
 from meshkit_chaos.scenario.yaml.bindings import field_default
 from meshkit_chaos.slo import Check, CommandCheck, Duration, HttpCheck, Indicator, Objective, Probe, Ratio, TcpCheck, promql
-from meshkit_chaos.slo.probe import ReadyCheck, WorkloadCheck
+from meshkit_chaos.slo.probe import BuiltInCheck, CertificateCheck, ReadyCheck, WorkloadCheck
 from meshkit_chaos.slo.workload import GrpcHealthCheck, Workload
 
 _LINE_WIDTH: Final = 110
@@ -125,9 +125,11 @@ def _dump_scenario(scenario: Scenario) -> YamlMapping:
     rails = [{"indicator": rail.indicator, "bad_for": str(rail.bad_for)} for rail in scenario.guard_rails]
     rollback = _omit_default(str(field_default(Rollback.within)), within=str(scenario.rollback.within))
     if (verified := scenario.rollback.verify) != steady.indicators:
-        rollback |= _omit_empty(
-            verify=list(verified), may_stay_bad=[name for name in steady.indicators if name not in verified]
-        )
+        rollback |= _omit_empty(verify=list(verified))
+    unverified = [
+        name for name in scenario.blocking_workloads if name not in scenario.verified_workloads and not scenario.quiet
+    ]
+    rollback |= _omit_empty(may_stay_bad=[*(name for name in steady.indicators if name not in verified), *unverified])
     keys |= _omit_empty(guard_rails=rails, rollback=rollback)
     if scenario.repeats != Repeats():
         keys["repeats"] = {"up_to": scenario.repeats.up_to, "fail_at": scenario.repeats.fail_at}
@@ -189,7 +191,7 @@ def _dump_workload(workload: Workload) -> YamlMapping:
 
 
 def _dump_check(check: Check) -> YamlMapping:
-    return _dump_request(check) | ({"writes": True} if not isinstance(check, ReadyCheck) and check.writes else {})
+    return _dump_request(check) | ({"writes": True} if not isinstance(check, BuiltInCheck) and check.writes else {})
 
 
 def _dump_request(check: Check) -> YamlMapping:
@@ -210,6 +212,8 @@ def _dump_request(check: Check) -> YamlMapping:
             return {"command": list(check.argv)}
         case ReadyCheck():
             return {"ready": True}
+        case CertificateCheck():
+            return {"certificate": True}
         case _:
             assert_never(check)
 

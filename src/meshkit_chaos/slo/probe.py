@@ -68,9 +68,15 @@ class ReadyCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="read
     """A check that reads Docker's health status of a member, or the Ready condition of its pod. Only probes use it."""
 
 
+class CertificateCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="certificate"):
+    """A check that a new TLS handshake returns the certificate that is in the member's file now. Only probes use it."""
+
+
 ActiveCheck = HttpCheck | TcpCheck | CommandCheck
 """The checks that contact a member. Their ``writes`` is true if they change its data, and is otherwise not recorded."""
-Check = ActiveCheck | ReadyCheck
+BuiltInCheck = ReadyCheck | CertificateCheck
+"""The checks without settings, which the environment carries out in its own way."""
+Check = ActiveCheck | BuiltInCheck
 
 
 class WorkloadCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="workload"):

@@ -19,7 +19,8 @@ from meshkit_chaos.verdict.journal.tested_build import members_under_test
 from meshkit_chaos.verdict.model import Finding, FindingAbout, Verdict, worst_verdict
 from meshkit_chaos.verdict.objectives.blind_spots import account_for_unevaluated_outages, discount_connect_only_probes
 from meshkit_chaos.verdict.objectives.dispatch import judge_objective, judge_rollback
-from meshkit_chaos.verdict.validity.aborts import judge_deaths, judge_outcome, judge_problems, judge_steps, outcome_of
+from meshkit_chaos.verdict.objectives.restored_workloads import judge_baseline_loads, judge_restored_workloads
+from meshkit_chaos.verdict.validity.aborts import judge_outcome, judge_problems, judge_steps, outcome_of
 from meshkit_chaos.verdict.validity.checks import (
     STEADY_STATE_ID,
     judge_fault_effects,
@@ -29,6 +30,7 @@ from meshkit_chaos.verdict.validity.checks import (
     judge_secret_leaks,
     judge_steady_state,
 )
+from meshkit_chaos.verdict.validity.crashes import judge_deaths
 from meshkit_chaos.verdict.validity.earlier_failures import keep_earlier_failures
 from meshkit_chaos.verdict.validity.environment import TORN_DOWN_HINT, determine_environment_state, judge_environment
 from meshkit_chaos.verdict.validity.failed_starts import judge_failed_starts
@@ -157,12 +159,14 @@ def _collect_findings(record: Record, scenario: Scenario) -> Iterator[Finding]:
             effects = judge_control_run if _is_control_run(record) else judge_fault_effects
             for finding in (
                 *_run_guarded(STEADY_STATE_ID, "assumption", partial(judge_steady_state, record, scenario)),
+                *_run_guarded("load-worked", "assumption", partial(judge_baseline_loads, record, scenario)),
                 *_run_guarded("fault-bit", "assumption", partial(effects, record)),
             ):
                 yield finding if finding.verdict == "pass" else structs.replace(finding, lacks_evidence=True)
     yield from _judge_execution(record)
     if never_began is None:
         yield from _run_guarded("rollback-verified", "environment", partial(judge_rollback, record, scenario))
+        yield from _run_guarded("workloads-verified", "environment", partial(judge_restored_workloads, record, scenario))
         yield from _judge_objectives(record, scenario)
         yield from _judge_changed_probes(record, scenario)
 

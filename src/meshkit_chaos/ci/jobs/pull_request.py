@@ -36,6 +36,7 @@ from meshkit_chaos.scenario.project.settings import PROJECT_FILE, ProjectSetting
 from meshkit_chaos.scenario.selection import selection_filter
 from meshkit_chaos.scenario.yaml.problem_formatting import github_annotations, render_problems
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.failure_causes import possible_causes
 
 _COMPARE: Final = Path("chaos-compare")
 _COMPARE_BUDGET: Final = Duration.parse("60m")
@@ -100,7 +101,11 @@ def _run_scenario_tests(steps: Steps, project: ProjectSettings) -> int:
 def _warn_about_unknown_objectives(project: ProjectSettings, overrides: Overrides) -> None:
     """Warn about unexpired overrides that may be misspelt. They are no error, because they can be for an older commit."""
     scenarios = (scenario for name in project.scenarios for scenario in load_scenarios_alone(Path(name)).scenarios)
-    known = {(scenario.id, objective.id) for scenario in scenarios for objective in scenario.objectives}
+    known = {
+        (scenario.id, name)
+        for scenario in scenarios
+        for name in (*(objective.id for objective in scenario.objectives), *possible_causes(scenario))
+    }
     for entry in overrides.entries:
         if entry.expires > SystemClock().wall_ns() and (entry.scenario, entry.objective) not in known:
             logger.warning(

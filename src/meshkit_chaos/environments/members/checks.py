@@ -28,7 +28,7 @@ from meshkit_chaos.environments.templates import map_check_strings, render_check
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 from meshkit_chaos.slo.json_path import ABSENT, dotted_key_hint, value_at
-from meshkit_chaos.slo.probe import ReadyCheck, may_be_load_balanced
+from meshkit_chaos.slo.probe import CertificateCheck, ReadyCheck, may_be_load_balanced
 
 _MAX_RESPONSE_BYTES: Final = 1024 * 1024
 _CHUNK_BYTES: Final = 65536
@@ -136,6 +136,8 @@ async def run_check(
                     return await _run_command_check(check, marker, reach, folder)
                 case ReadyCheck():
                     return not_checked("only Compose and Kubernetes report whether a member is ready")
+                case CertificateCheck():
+                    return not_checked("only an environment of kind `process` issues certificates")
     except TimeoutError:
         detail = f"no complete response within {timeout}: {_excerpt(received)}" if received else f"no response within {timeout}"
         return CheckResult(False, detail)

@@ -25,7 +25,7 @@ from meshkit_chaos.environments.sampling.servers.connection import ServerConnect
 from meshkit_chaos.environments.sampling.servers.poller import ExternalSource
 from meshkit_chaos.scenario.environment.settings import TlsFiles
 from meshkit_chaos.slo import CheckResult, CommandCheck, Duration, Indicator, Probe
-from meshkit_chaos.slo.probe import ReadyCheck, WorkloadCheck
+from meshkit_chaos.slo.probe import BuiltInCheck, WorkloadCheck
 from meshkit_chaos.slo.promql import Query, parse, referenced_names
 from meshkit_chaos.verdict.indicators.incomplete_probes import PROBE_DURATION
 from meshkit_chaos.verdict.indicators.sources import find_query_sources
@@ -109,7 +109,7 @@ class Sampler:
         # Extra samples would bias averages over a range, and commands are expensive.
         self._fixed_rate = {source for query in ranges for source in find_query_sources(query, by_name)}
         self._fixed_rate |= {
-            probe.name for probe in probes if isinstance(probe.check, CommandCheck | ReadyCheck | WorkloadCheck)
+            probe.name for probe in probes if isinstance(probe.check, CommandCheck | BuiltInCheck | WorkloadCheck)
         }
         self._fixed_rate |= {probe.name for probe in probes if probe.fixed_rate is not False}
         self._external, self._annotator = external, annotator

@@ -8,18 +8,17 @@ from meshkit_chaos.faults.builders import (
     make_condition_inject,
     make_condition_revert,
 )
-from meshkit_chaos.faults.conditions import CertificateVariant, Figure, OtherCertificate, Reading
+from meshkit_chaos.faults.conditions import NEVER_SERVED, CertificateVariant, Figure, OtherCertificate, Reading
 from meshkit_chaos.faults.kind import Aim, Fault
 from meshkit_chaos.faults.parameters import Parameter
 from meshkit_chaos.slo import Duration
 
 _EXPECTED_VERIFY_CODES: Final[dict[CertificateVariant, frozenset[int]]] = {
     "expired": frozenset({10}),
-    "rotated": frozenset({0}),
     "wrong-name": frozenset({62, 64}),
     "other-authority": frozenset({7, 18, 19, 20, 21}),
 }
-"""The OpenSSL verification results that a client must report for each kind of certificate."""
+"""The OpenSSL verification results that a client must report for each kind of untrusted certificate."""
 _RECONNECT: Final = Parameter(
     name="reconnect",
     type="flag",
@@ -47,11 +46,11 @@ _TRUSTS: Final = Parameter(
 
 
 def _certificate_fault(
-    kind: str, variant: CertificateVariant, summary: str, effect: str, *extra_parameters: Parameter
+    kind: str, variant: CertificateVariant, summary: str, rejection: str, *extra_parameters: Parameter
 ) -> Fault:
     """Define a fault that replaces a member's TLS certificate with a ``variant``, such as an expired one.
 
-    ``kind`` is the fault's name. ``summary`` and ``effect`` (how a client reacts) are for its documentation.
+    ``kind`` is the fault's name. ``rejection`` says why a client rejects the certificate, and is empty for a valid one.
     """
 
     def condition(aim: Aim) -> OtherCertificate:
@@ -72,34 +71,35 @@ def _certificate_fault(
         revert=make_condition_revert("replace-certificate", restart=True),
         pulls=("replace-certificate",),
         undone_by=("lift", "start"),
-        effect=make_condition_effect("replace-certificate", _make_certificate_check(variant)),
-        effect_doc=f"a new TLS handshake returns the new certificate, and {effect}",
+        effect=make_condition_effect("replace-certificate", _check_file),
+        effect_doc="the member's certificate file is replaced",
+        # Whether a valid certificate gets served is the guarantee under test. An untrusted one tests nothing until it is.
+        toll=make_condition_effect("replace-certificate", _make_handshake_check(variant)) if rejection else None,
+        toll_doc=rejection and f"a new TLS handshake returns the new certificate, and {rejection}",
         example=f"- fault: {kind}\n  target: {{count: 1}}\n  with: {{reconnect: true}}\n  hold: 10s",
         parameters=(*extra_parameters, _RECONNECT, _RESTART),
         silences=False,
         may_end=True,
+        harmless=not rejection,
         strains=True,
         asks_member=True,
     )
 
 
-def _make_certificate_check(variant: CertificateVariant) -> ReadingCheck:
-    """Return a function that verifies that a member serves the injected TLS certificate, such as an expired one.
+def _check_file(aim: Aim, reading: Reading) -> str | None:
+    del aim
+    return None if reading.measured.get(Figure.CERTIFICATE_IN_FILE) else "its certificate file does not have the replacement"
 
-    The function also requires that clients accept or reject the certificate as expected for this ``variant``.
-    """
+
+def _make_handshake_check(variant: CertificateVariant) -> ReadingCheck:
+    """Return a check that a member serves an untrusted certificate, and that clients reject it for the intended reason."""
 
     def check(aim: Aim, reading: Reading) -> str | None:
-        """Return why the measurements (``reading``) do not show the replaced TLS certificate in effect, or None if they do."""
         if Figure.CERTIFICATE_SERVED not in reading.measured:
-            return "the member does not accept TLS handshakes on the port set in `certificates`"
+            return f"{NEVER_SERVED}, because the member accepts none on the port set in `certificates`"
         if not reading.measured[Figure.CERTIFICATE_SERVED]:
-            advice = (
-                ""
-                if aim.flag("restart")
-                else "; if the server reads its certificate only at startup, add `with: {restart: true}`"
-            )
-            return f"new TLS handshakes still return the old certificate{advice}"
+            advice = "; if the server reads its certificate only at startup, add `with: {restart: true}`"
+            return NEVER_SERVED + ("" if aim.flag("restart") else advice)
         verify_code = int(reading.measured[Figure.CERTIFICATE_ERROR])
         return (
             None
@@ -122,7 +122,7 @@ CERTIFICATE_FAULTS: Final = (
         "certificate-rotated",
         "rotated",
         "Give the member a new valid certificate with a new key. This should cause no disruption.",
-        "a client accepts it",
+        "",
     ),
     _certificate_fault(
         "wrong-name",

@@ -37,6 +37,7 @@ from meshkit_chaos.gate.policy.required import Place
 from meshkit_chaos.gate.policy.selection import in_required_class
 from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.history.timeline import find_last_good, find_streak, oldest_streak
+from meshkit_chaos.verdict.failure_causes import is_cause
 
 _PHRASES: Final[dict[ItemCode, str]] = {
     "failed": "failed",
@@ -177,7 +178,7 @@ def _has_ever_failed(case: Case) -> bool:
 def _find_successors(sources: Sources, scenario: str, objective: str) -> set[str]:
     """Return a scenario's objectives if it no longer has this one, which may have been renamed to any of them."""
     current = {one.id for variant in sources.required.variants(scenario) for one in variant.scenario.objectives}
-    return set() if objective in current else current
+    return set() if objective in current or is_cause(objective) else current
 
 
 def _describe_source(file: Overrides) -> str:

@@ -11,6 +11,7 @@ from meshkit_chaos.base.formatting import format_duration
 from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Objective
+from meshkit_chaos.verdict.failure_causes import is_cause
 from meshkit_chaos.verdict.model import VerdictName, worst_verdict
 
 
@@ -52,9 +53,11 @@ def was_cut_short(result: PastScenario, objective: str) -> bool:
 
 
 def with_only_objectives(result: PastScenario, names: Collection[str]) -> PastScenario:
-    """Return the result that a scenario would have had with only these objectives."""
+    """Return the result that a scenario would have had with only these objectives. A crash or another cause remains."""
     kept: dict[str, VerdictName] = {
-        name: "pass" if was_cut_short(result, name) else verdict for name, verdict in result.objectives.items() if name in names
+        name: "pass" if was_cut_short(result, name) else verdict
+        for name, verdict in result.objectives.items()
+        if name in names or is_cause(name)
     }
     if not kept or kept == result.objectives:
         return result
@@ -123,7 +126,7 @@ def find_lowered_limits(stored: PastScenario, judged: PastScenario) -> dict[str,
 def without_misleading_times(result: PastScenario, causes: Mapping[str, str]) -> PastScenario:
     """Drop the times of objectives that would have failed however fast they were, so that no limit or override excuses them.
 
-    ``causes`` has, by run id, a failure that is not about an objective, such as a member that crashed.
+    ``causes`` has, by run id, a failed check that an earlier release charged to the run's objectives when it stored them.
     """
 
     def correct(one: PastObjective, cause: str) -> PastObjective:

@@ -9,6 +9,7 @@ from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.model import PASSING_CODES, Item
 from meshkit_chaos.gate.policy.model import KnownFailure
 from meshkit_chaos.gate.policy.selection import is_simulated_result
+from meshkit_chaos.verdict.failure_causes import is_cause
 
 
 def note_case(case: Case, outcome: Outcome) -> Iterator[str]:
@@ -93,6 +94,8 @@ def _note_known_failures(sources: Sources) -> Iterator[str]:
             yield f"the known failure {name} still counts, because an earlier version indexed it; run `history rebuild`"
         elif _was_missed(known, sources):
             yield f"ignored the known failure {name}: {known.reason}"
+        elif is_cause(known.objective):  # a result lists a cause only if it occurred
+            continue
         elif results and all(one.objectives and known.objective not in one.objectives for one in results):
             yield f"the known failure {name} has no effect, because the scenario has no such objective"
 

@@ -209,6 +209,10 @@ def _if_fewer_targets(old: Any, new: Any) -> str:
     return _if_decreased(old, new) if old is not None and new is not None else _any_change(old, new)
 
 
+def _if_names_added(old: Any, new: Any) -> str:
+    return ", ".join(f"also {name}" for name in new or () if name not in (old or ()))
+
+
 def _if_blind_spots_added(old: Any, new: Any) -> str:
     """Describe the newly accepted risks that can hide a failure."""
     return ", ".join(f"with {risk}" for risk in new or () if risk.startswith("unseen-") and risk not in (old or ()))
@@ -421,7 +425,12 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "percentile": lambda old, new: _if_decreased(old or None, new or None),
     },
     m.GuardRail: {"indicator": _ignore_change, "bad_for": _if_increased},
-    m.Rollback: {"within": _if_increased, "verify": _if_items_removed, "lasting": _ignore_change},
+    m.Rollback: {
+        "within": _if_increased,
+        "verify": _if_items_removed,
+        "lasting": _ignore_change,
+        "workloads": lambda old, new: _if_items_removed(old or (), new or ()),
+    },
     m.FaultStep: {
         "id": _ignore_change,
         "fault": _any_change,
@@ -431,7 +440,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "when": _any_change,
         "ramp": _any_change,
         "between": _any_change,
-        "may_exit": lambda old, new: ", ".join(f"also {name}" for name in new or () if name not in (old or ())),
+        "may_exit": _if_names_added,
     },
     m.Target: {
         **dict.fromkeys(("names", "role", "not_role", "node", "zone", "labels", "same", "dependency"), _any_change),
@@ -471,6 +480,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "drain": _any_change,
         "proxies": lambda old, new: _if_entries_changed(old or {}, new or {}),
         "accepted_risks": _if_blind_spots_added,
+        "may_exit": _if_names_added,
         # A named old version changes with every release, but the rule that finds the last release must stay.
         "upgrade": lambda old, new: (
             _any_change(old.old.release, new.old.release) if old and new and old.old.release else _ignore_change(old, new)

@@ -7,7 +7,7 @@ fit are omitted from the end and counted. All text from YAML files is escaped.
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from meshkit_chaos.base.escaping import escape_markdown, markdown_code, one_line, truncate
+from meshkit_chaos.base.escaping import abridge, escape_markdown, markdown_code, one_line, truncate
 from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.gate.model import PASSING_CODES, Decision, Item
 from meshkit_chaos.gate.output.wording import (
@@ -58,7 +58,7 @@ def _header_lines(decision: Decision) -> Iterator[str]:
 
 def _escape_cell(text: str, width: int = _MAX_CELL_LENGTH) -> str:
     """Shorten text to one line of at most ``width`` characters, and escape it for Markdown."""
-    return escape_markdown(truncate(one_line(text), width))
+    return escape_markdown(abridge(one_line(text), width))
 
 
 def _table_row(item: Item) -> str:

@@ -74,6 +74,7 @@ Instant = Annotated[
     PlainValidator(_validate_instant),
     json_schema_type("instant", type="string", pattern=r"^[0-9]{4}-[0-9]{2}-[0-9]{2}([T ].+)?$"),
 ]
+_OBJECTIVE_OR_CAUSE = "The id of the objective, or of another cause such as `member.crashed`. Globs are not allowed."
 
 
 class AlternativeText(StrictModel):
@@ -233,7 +234,7 @@ class KnownFailureText(StrictModel):
     """One objective of one scenario that is known to fail. It blocks no release, but the rest of the scenario still does."""
 
     scenario: Identifier = required_key("The id of the scenario. Globs are not allowed.", examples=["clock-behind"])
-    objective: Line = required_key("The id of the objective. Globs are not allowed.", examples=["consistent-lease"])
+    objective: Line = required_key(_OBJECTIVE_OR_CAUSE, examples=["consistent-lease", "rollback.all-alive"])
     reason: Line = required_key("Why the failure is accepted. Decisions quote it.", examples=["two leaders for 7 s"])
 
 
@@ -346,7 +347,7 @@ class OverrideText(StrictModel):
         examples=[{"commit": "9fceb02d"}],
     )
     scenario: Line = required_key("The id of the scenario. Globs are not allowed.", examples=["leader-killed"])
-    objective: Line = required_key("The id of the objective. Globs are not allowed.", examples=["converge-one-leader"])
+    objective: Line = required_key(_OBJECTIVE_OR_CAUSE, examples=["converge-one-leader"])
     accept: AcceptedText = required_key("The worst result that the override accepts.", examples=[{"within": "9s"}])
     reason: Line = required_key(
         "Why the build may be released despite the failure.", examples=["the new lease is slower on two cores; fixed in 1.4.3"]

@@ -16,18 +16,18 @@ from meshkit_chaos.plan import Plan, compile_steps
 from meshkit_chaos.plan.planner import with_deadlines
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import encode
+from meshkit_chaos.verdict.failure_causes import best_possible_verdict, find_failure_causes, open_checks
 from meshkit_chaos.verdict.invocation_log import InvocationStarted
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.executables import BinaryFacts
 from meshkit_chaos.verdict.journal.record import Record
 from meshkit_chaos.verdict.journal.tested_build import members_under_test
-from meshkit_chaos.verdict.model import Finding, Measurement, Repetition, Verdict, VerdictName, worst_verdict
+from meshkit_chaos.verdict.model import Finding, Measurement, Repetition, Verdict, VerdictName
 from meshkit_chaos.verdict.repeats.excused_misses import has_excused_miss
 from meshkit_chaos.verdict.repeats.invocation import worst_environment_state
 from meshkit_chaos.verdict.repeats.scenario import objective_verdicts
 from meshkit_chaos.verdict.results import Results
 from meshkit_chaos.verdict.tested_files import INPUTS, SETTINGS, FileList, hash_list
-from meshkit_chaos.verdict.validity.failed_starts import FAILED_START_PREFIX
 
 
 def to_history_values(results: Results) -> tuple[PastInvocation, tuple[PastScenario, ...]]:
@@ -185,12 +185,12 @@ def _to_past_run(verdict: Verdict, record: Record) -> PastRun:
 
 def _run_details(verdict: Verdict) -> RunDetails:
     counted = [one for one in verdict.findings if not one.informational]
-    troubles = [one for one in counted if one.about != "objective" and one.verdict != "pass"]
-    checks = worst_verdict(one.verdict for one in troubles) if troubles else "pass"
+    checks = best_possible_verdict(verdict)
+    missed = (finding.id for finding in counted if finding.about == "objective" and finding.verdict == "fail")
     return RunDetails(
         checks=checks,
-        cause=next((one.sentence for one in troubles if one.verdict == checks), ""),
-        missed=tuple(one.id for one in counted if one.about == "objective" and one.verdict == "fail"),
+        cause=next((finding.sentence for finding in open_checks(verdict) if finding.verdict == checks), ""),
+        missed=(*missed, *find_failure_causes(verdict)),
         excused=tuple(one.id for one in counted if one.about == "objective" and has_excused_miss(verdict, one.id)),
         busy=bool(verdict.busy),
     )
@@ -232,7 +232,8 @@ def _hash_plan(original: Plan, *, binaries: bool) -> str:
     for binary in () if binaries else environment["binaries"].values():
         binary["digest"] = ""
     plan["capabilities"].pop("conditions", None)  # only a capability; the steps show what the run did
-    plan["scenario"]["rollback"].pop("lasting", None)  # derived from the steady state, so it adds nothing
+    for derived in ("lasting", "workloads"):  # they follow from the steady state and the objectives
+        plan["scenario"]["rollback"].pop(derived, None)
     external = (environment["metrics"] or {}).get("external") or {}
     for section, added in (
         (plan, _PLAN_DEFAULTS),
@@ -303,33 +304,25 @@ def effective_faults(record: Record) -> tuple[str, ...]:
 
 
 def past_objectives(verdict: Verdict) -> tuple[PastObjective, ...]:
-    """Convert every objective of a run for the history. Informational objectives keep their own verdict."""
+    """Convert a run's causes of failure and its objectives for the history. Informational objectives keep their own verdict."""
     joined = objective_verdicts(verdict)
-    failed_starts = (one for one in verdict.findings if one.id.startswith(FAILED_START_PREFIX) and one.verdict == "fail")
-    cause = next((one.sentence for one in failed_starts), "")
-    return tuple(
-        _to_past_objective(finding, joined.get(finding.id, finding.verdict), cause=cause)
-        for finding in verdict.findings
-        if finding.about == "objective"
+    causes = (
+        PastObjective(name=cause, verdict="fail", sentence=finding.sentence)
+        for cause, finding in find_failure_causes(verdict).items()
     )
+    objectives = (finding for finding in verdict.findings if finding.about == "objective")
+    return (*causes, *(_to_past_objective(finding, joined.get(finding.id, finding.verdict)) for finding in objectives))
 
 
-def _to_past_objective(finding: Finding, verdict: VerdictName, *, cause: str) -> PastObjective:
-    """Convert the evaluation of one objective in a run into the value that the history stores, with this verdict.
-
-    ``cause`` describes a member that could not start. It comes first for a failed objective, which may have failed only
-    with the whole run.
-    """
+def _to_past_objective(finding: Finding, verdict: VerdictName) -> PastObjective:
+    """Convert the evaluation of one objective in a run into the value that the history stores, with this verdict."""
     measured, history = finding.measured, finding.history
     if history and history.lost_for is not None:  # stored like a recovery time, so trends, limits and overrides apply to it
         measured = Measurement(lo=history.lost_for, hi=history.lost_for, limit=history.may_lose, resolution=0, window=(0, 0))
-    sentence = finding.sentence
-    if cause and verdict == "fail":
-        sentence = f"{cause}; {sentence}" if finding.verdict == "fail" else cause
     return PastObjective(
         name=finding.id,
         verdict=verdict,
-        sentence=sentence,
+        sentence=finding.sentence,
         indicator=finding.indicator,
         informational=finding.informational,
         lo=measured.lo if measured else None,

@@ -11,6 +11,7 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from meshkit_chaos.slo.json_codec import encode
+from meshkit_chaos.verdict.failure_causes import is_cause
 
 CauseKind = Literal[
     "missed",
@@ -81,7 +82,12 @@ class Cause(Struct, frozen=True, kw_only=True):
     def words(self) -> str:
         """The failure's signature as text for users, such as "leader-dies, one-leader: missed"."""
         about = ", ".join(part for part in (self.scenario, self.objective) if part) or self.shared or self.environment_class
-        return f"{about}: {KIND_LABELS[self.kind]}"
+        return f"{about}: {self.label}"
+
+    @property
+    def label(self) -> str:
+        """The kind of failure as text for users. An objective is missed, and a check such as the rollback's fails."""
+        return "failed" if is_cause(self.objective) else KIND_LABELS[self.kind]
 
 
 def short_hash(*parts: object) -> str:

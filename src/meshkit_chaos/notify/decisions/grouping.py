@@ -35,6 +35,7 @@ from meshkit_chaos.notify.decisions.recurrence import (
     is_retry,
     merge_results,
 )
+from meshkit_chaos.verdict.failure_causes import is_cause
 from meshkit_chaos.verdict.model import VerdictName
 
 _FAILURE_LIMITS: Final = (10, 5000)
@@ -222,6 +223,8 @@ def _shared_cause(occurrence: Occurrence) -> Cause:
     cause = occurrence.cause
     if cause.kind in UNPROVEN_KINDS:
         shared = f"environment {cause.environment_class}".rstrip()
+    elif is_cause(cause.objective):
+        shared = f"cause {cause.objective}"
     else:
         measured = (one for run in occurrence.result.runs for one in run.objectives if one.name == cause.objective)
         shared = next((f"indicator {one.indicator}" for one in measured if one.indicator), "")

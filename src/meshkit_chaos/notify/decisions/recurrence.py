@@ -29,6 +29,7 @@ from meshkit_chaos.notify.decisions.branches import OTHER_BRANCHES, is_default_b
 from meshkit_chaos.notify.decisions.causes import UNPROVEN_KINDS, Cause, CauseKind
 from meshkit_chaos.notify.decisions.jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.failure_causes import is_cause
 
 BRANCH_RESULT_LIMIT: Final = 40
 """The number of newest results to read for a scenario on one branch."""
@@ -406,6 +407,8 @@ def clears_cause(result: PastScenario, cause: Cause) -> bool:
         return False  # retries hid the failure
     if cause.objective in result.objectives:
         return result.objectives[cause.objective] == "pass"
+    if is_cause(cause.objective) and result.verdict == "fail":  # a result lists a crash or the like only if it occurred
+        return any(run.details and run.details.checks == "pass" for run in result.runs)
     return result.verdict == "pass"
 
 

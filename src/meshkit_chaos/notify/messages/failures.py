@@ -8,7 +8,7 @@ from meshkit_chaos.base.formatting import format_count, format_duration, format_
 from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.history.views.clusters import cluster_of
 from meshkit_chaos.notify.decisions.branches import format_branch_suffix
-from meshkit_chaos.notify.decisions.causes import KIND_LABELS, UNPROVEN_KINDS, Cause
+from meshkit_chaos.notify.decisions.causes import UNPROVEN_KINDS, Cause
 from meshkit_chaos.notify.decisions.recurrence import (
     CauseHistory,
     FailureOnset,
@@ -275,12 +275,12 @@ def format_cause_name(cause: Cause, members: Sequence[Cause]) -> str:
 
 def _format_title(details: CauseDetails) -> str:
     """Return the title of a failure message: the project, the cause, the branch and the kind of failure."""
-    kind = details.worst.cause.kind
+    label = details.worst.cause.label
     causes = [*details.members, *(one.cause for one in details.occurrences)]
     name = format_cause_name(details.cause, causes) if details.cause.storm else format_cause_name(details.worst.cause, causes)
     subject = details.past.invocation.subject  # a pull request's ticket must differ from the default branch's
     suffix = format_branch_suffix(subject.get("branch") or subject.get("tag", ""), details.routing.nightly)
-    return clip_line(f"{details.routing.project}: {name}{details.past.environment_suffix}{suffix}: {KIND_LABELS[kind]}", 200)
+    return clip_line(f"{details.routing.project}: {name}{details.past.environment_suffix}{suffix}: {label}", 200)
 
 
 def _format_lead(details: CauseDetails) -> str:

@@ -202,6 +202,10 @@ tests:
   - scenario: certificate-replaced
     world: {}
     expect: pass
+  - name: the node keeps serving the old one
+    scenario: certificate-replaced
+    world: {probes fail: {from: 0s, for: 19s, probes: [certificate-reloaded]}}
+    expect: {verdict: fail, objective: stay-certificate-reloaded}
   - name: its peers do not believe the new one
     scenario: certificate-replaced
     world: {series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {7s: 1}, by: each}}}

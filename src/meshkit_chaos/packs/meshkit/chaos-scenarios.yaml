@@ -66,6 +66,9 @@ indicators:
       max(mesh_gossip_members_peers{mesh_status="left"}) or 0 * max(mesh_gossip_members_peers)
     good: ">= 1"
     description: a node has marked the lost node as left
+  certificate-reloaded:
+    probe: {certificate: true, timeout: 2s}
+    description: every node serves the certificate that is in its file
 
 workloads:
   lease:                              # finds two leaders between two samples, and a fence token that does not increase
@@ -246,6 +249,7 @@ scenarios:
       - {fault: certificate-rotated, id: renewed, target: {not_role: leader, count: 1}, with: {reconnect: true}, hold: 20s}
     objectives:
       - {stay: all-alive, during: hold, tolerate: 6s}
+      - {stay: certificate-reloaded, during: hold, tolerate: 12s}
 
   - id: certificate-expired
     title: A node whose certificate has expired is marked as left, and with a new one it is back within six seconds

@@ -46,11 +46,13 @@ from meshkit_chaos.run.rollback.undo import (
 )
 from meshkit_chaos.run.rollback.versions import BROKEN_BY_RESTORING, restore_first_version
 from meshkit_chaos.run.workloads.runner import WorkloadRunner
+from meshkit_chaos.run.workloads.verification import WorkloadVerifier
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.indicators import JournalFacts
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.files import Journal
+from meshkit_chaos.verdict.journal.record import Record
 
 _BUILD_REMOVAL_NS: Final = 90 * 10**9
 """Extra time for the teardown to delete the copy of a build with many files."""
@@ -91,14 +93,17 @@ class Engine:
         self._collect_logs = collect_logs
         self._find_leaks = find_leaks
         self._facts = JournalFacts(journal.opening)
+        self._entries = list(journal.opening)
         journal.follow(self._facts.add)
+        journal.follow(self._entries.append)
         self._state = State(plan=plan, deploys=deploys)
         self._inputs: asyncio.Queue[tuple[do.Input, int]] = asyncio.Queue()
         self._action_tasks: set[asyncio.Task[None]] = set()
         self._cleanup_tasks: set[asyncio.Task[None]] = set()
         self._timers: list[asyncio.TimerHandle] = []
-        self._executor = FaultExecutor(plan, environment, clock, emit=self.emit, notify=self._notify, sync=self._sync_journal)
-        self._executor.restores_versions = not deploys
+        self._executor = FaultExecutor(
+            plan, environment, clock, emit=self.emit, notify=self._notify, sync=self._sync_journal, deploys=deploys
+        )
         sink = SampleSink(
             record=self._append,
             keep=journal.write_block,
@@ -356,13 +361,14 @@ class Engine:
     def _on_background_error(self, error: BaseException) -> None:
         self._notify(do.EngineFailed(_describe_error(error)))
 
-    def _expected_unavailable(self) -> frozenset[str]:
+    def _expected_to_end(self) -> frozenset[str]:
         """Return the members that an active fault has stopped or may crash.
 
         This includes the targets of injections that the state machine has not yet been notified of, because their actions may
         already have run.
         """
-        return expected_unavailable(self._state).union(*self._pending_intents.values()) - self._executor.moved_members
+        under_fault = expected_unavailable(self._state).union(*self._pending_intents.values())
+        return under_fault - self._executor.moved_members - self._executor.expected_to_run
 
     def _on_indicator_changed(self, reading: IndicatorReading) -> None:
         """Record in the journal that an indicator has become good, bad or unknown."""
@@ -404,6 +410,7 @@ class Engine:
         executables = tuple({facts.digest: facts for member in members for facts in member.executables}.values())
         self._before = await self._environment.observe()
         self._deaths = DeathDetector(self._before)
+        self._deaths.allow_exits(self._plan.environment.select_may_exit(self._before))
         scenario, live = self._plan.scenario, self._collector.live_indicators
         verified = (name for name in scenario.rollback.verify if live.last(name).state == "good")
         self._good_before = list(dict.fromkeys((*scenario.steady_state.indicators, *verified)))
@@ -441,17 +448,19 @@ class Engine:
             await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
             await self._check_members()
         await self._check_members()
+        if not futile:
+            await self._verify_workloads(until)
         unstable = await self._run_slow_checks(until)
         await self._check_readiness_after_upgrade(until)
         while True:
             await self._await_verified_indicators(until)
             after, differences = await self._compare_with_fingerprint()
-            if not differences or self._before is None or self._clock.monotonic_ns() >= until:
+            if not differences or self._before is None or self._clock.monotonic_ns() >= until or self._has_crashed:
                 break
             await asyncio.sleep(0.05)  # a member may serve, learn that another one leads, and restart
             await self._start_exited_members()
         async with self._observing:  # a member may have died since the last check
-            is_redeployed = after is not None and await self._record_deaths(after, self._expected_unavailable())
+            is_redeployed = after is not None and await self._record_deaths(after, self._expected_to_end())
         if is_redeployed:
             after, differences = await self._compare_with_fingerprint()
         if after is not None:
@@ -462,11 +471,26 @@ class Engine:
             differences = tuple(f"{member} did not start again" for member in sorted(self._executor.failed_starts.down))
         await self._conclude_verification(differences, unstable=unstable)
 
+    @property
+    def _has_crashed(self) -> bool:
+        """Whether a member of a deployed environment has ended, after which no wait for its original state can matter."""
+        return any(isinstance(entry.event, ev.MemberDied) and entry.event.exit for entry in self._entries)
+
+    async def _verify_workloads(self, until: int) -> None:
+        """Wait until the loads and workloads of blocking objectives work again, and record the periods that show it."""
+        if self._state.abort or not self._plan.scenario.verified_workloads:
+            return
+        verifier = WorkloadVerifier(self._plan.scenario, self._workloads, Record(entries=tuple(self._entries)), self._clock)
+        # A load that breaks while the indicators recover must not be verified before that.
+        await self._await_verified_indicators(until)
+        for event in await verifier.wait(until=until, aborted=lambda: bool(self._state.abort)):
+            self.emit(event)
+
     async def _check_readiness_after_upgrade(self, until: int) -> None:
         if self._state.abort or not self._executor.upgrade_readiness.last_upgrade:
             return
         await self._await_verified_indicators(until)
-        if any(self._collector.live_indicators.last(name).state == "bad" for name in self._plan.scenario.rollback.verify):
+        if any(self._collector.live_indicators.last(name).state == "bad" for name in self._plan.scenario.verified_indicators):
             self._end_observation()
         await self._executor.upgrade_readiness.check_at_end(lambda: bool(self._state.abort))
         await self._check_members()
@@ -612,7 +636,8 @@ class Engine:
             rollback = self._plan.scenario.rollback
             lasting = rollback.lasting.ns if rollback.lasting and not self._state.abort else 0
             since = max((window.reverted or window.intended for window in self._facts.windows), default=0)
-            await self._steady_state.wait_until_good_together(rollback.verify, since=since, lasting=lasting, until=until)
+            names = self._plan.scenario.verified_indicators
+            await self._steady_state.wait_until_good_together(names, since=since, lasting=lasting, until=until)
 
     async def _stop_measuring(self) -> None:
         """Stop the workloads and the sampling. Invariants are still sampled during the workloads' final read."""
@@ -675,7 +700,7 @@ class Engine:
         if self._deaths is None:
             return
         async with self._observing:
-            under_fault, revision = self._expected_unavailable(), self._executor.revision
+            under_fault, revision = self._expected_to_end(), self._executor.revision
             states, _ = await compare_with_fingerprint(self._environment, self._before)
             if not states:  # a failed observation proves nothing
                 return
@@ -690,9 +715,12 @@ class Engine:
         """
         if self._deaths is None:
             return False
-        died = tuple(self._deaths.detect(states, under_fault | self._expected_unavailable()))
+        died = tuple(self._deaths.detect(states, under_fault | self._expected_to_end()))
         for event in died:
-            self.emit(event)
+            if isinstance(event, ev.MemberDied):
+                await self._executor.record_death(event)
+            else:
+                self.emit(event)
         deployed = any(isinstance(event, ev.MemberDied) and event.detail.startswith(ev.REDEPLOYED) for event in died)
         if deployed and self._before is not None:
             self._before = ignore_digests(self._before)

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
+from msgspec import UNSET, structs
+
 from meshkit_chaos.base.clock import Clock
 from meshkit_chaos.base.errors import ChaosError, EnvironmentProblem, ExitedAtStartUp, FailedStart, JournalUnwritable
 from meshkit_chaos.environments.protocol import (
@@ -46,6 +48,7 @@ from meshkit_chaos.run.engine import messages as do
 from meshkit_chaos.run.engine.injections import ActiveInjections
 from meshkit_chaos.run.engine.restarts import FailedStarts, StartTimeBounds, detect_start
 from meshkit_chaos.run.engine.sampling import StallDetector
+from meshkit_chaos.run.engine.unexpected_exits import read_exit
 from meshkit_chaos.run.engine.upgrades import UpgradeReadiness, VersionTracker
 from meshkit_chaos.run.rollback.undo import (
     compare_with_fingerprint,
@@ -93,6 +96,7 @@ class FaultExecutor:
         emit: Callable[[ev.AnyEvent], None],
         notify: Callable[[do.Input], None],
         sync: Callable[[], Awaitable[None]] = _no_journal,
+        deploys: bool = True,
     ) -> None:
         self._plan = plan
         self._environment = environment
@@ -110,7 +114,7 @@ class FaultExecutor:
         self.moved_members: set[str] = set()
         """The evicted members that are ready on another node, and that no fault can have taken down since."""
         self.versions = VersionTracker(plan, environment, emit)
-        self.restores_versions = False
+        self._deploys, self.restores_versions = deploys, not deploys
         """Whether upgraded members get their first version back after the reverts."""
         self.stalls = StallDetector(clock)
         self._active = ActiveInjections(environment)
@@ -131,6 +135,23 @@ class FaultExecutor:
     def may_exit(self) -> frozenset[str]:
         """The members that the injections so far allow to exit by themselves."""
         return frozenset(member for injection in self._injections.values() for member in injection.intent.may_exit)
+
+    @property
+    def expected_to_run(self) -> frozenset[str]:
+        """The members whose active faults may keep them from answering, but explain no exit."""
+        proofs = self._active.proofs
+        harmless = {node for node in self._in_effect if proofs[node].fault.harmless}
+        others = {
+            name for node, proof in proofs.items() if node not in harmless and proof.fault.excuses for name in proof.members
+        }
+        return frozenset(name for node in harmless for name in proofs[node].members) - others
+
+    async def record_death(self, death: ev.MemberDied) -> None:
+        """Record that a member of the system ended, with its exit if the run deployed it and can therefore blame it."""
+        is_of_system = death.member in (*self._plan.capabilities.members, *self._plan.environment.dependency_names)
+        if self._deploys and is_of_system and not death.detail.startswith(ev.REDEPLOYED):
+            death = structs.replace(death, exit=await read_exit(self._environment, death.member) or UNSET)
+        self._emit(death)
 
     @property
     def applied(self) -> list[ev.FaultIntended]:
@@ -448,6 +469,8 @@ class FaultExecutor:
         self.versions.begin(calls, before, is_persistent=self.restores_versions)
         groups = {**roles, STEP_TARGET: frozenset(members)}
         may_exit = {member for name in node.step.may_exit or () for member in groups.get(name, (name,))}
+        designed = self._plan.environment.select_may_exit(before)
+        may_exit |= designed
         intent = ev.FaultIntended(
             node=node.id,
             fault=fault.kind,
@@ -455,7 +478,9 @@ class FaultExecutor:
             calls=calls,
             undo=undo_calls,
             deadline=self._clock.monotonic_ns() + node.deadline.ns,
-            may_exit=tuple(sorted(member for member in may_exit if member in before and before[member].up)),
+            may_exit=tuple(
+                sorted(member for member in may_exit if member in before and (before[member].up or member in designed))
+            ),
         )
         proof = self._active.proofs[node.id] = InjectionProof(
             fault,
@@ -627,7 +652,7 @@ class FaultExecutor:
         if calls and (was_down or any(isinstance(call, Start) for call in injection.intent.calls)):
             self.failed_starts.watch(node, members, fault=injection.intent.fault, now=self._clock.monotonic_ns())
         for name in sorted(crashed - self.may_exit):
-            self._emit(ev.MemberDied(member=name, detail="it exited after its start, so the revert was retried"))
+            await self.record_death(ev.MemberDied(member=name, detail="it exited after its start, so the revert was retried"))
         await self._record_replaced_members(identities, one_process="hit-process" in injection.proof.fault.pulls)
         started = first_start or running  # further tries only waited for a slow member, which is part of its recovery
         if isinstance(hit := injection.proof.condition, ProcessHit) and hit.act != "pause" and not was_down:
@@ -701,10 +726,12 @@ class FaultExecutor:
     async def _record_replaced_members(self, identities: Mapping[str, str], *, one_process: bool) -> None:
         """Record a death for each member whose process identity differs from the one in ``identities``."""
         states = await self._try_observe() if identities else {}
-        detail = ev.NOT_SUPERVISED if one_process else "its process exited after the fault, and the revert restarted it"
-        for name, identity in identities.items():
-            if name in states and states[name].identity != identity:
-                self._emit(ev.MemberDied(member=name, detail=detail))
+        for name in (name for name, identity in identities.items() if name in states and states[name].identity != identity):
+            if one_process:
+                self._emit(ev.MemberDied(member=name, detail=ev.NOT_SUPERVISED))
+            else:
+                detail = "its process exited after the fault, and the revert restarted it"
+                await self.record_death(ev.MemberDied(member=name, detail=detail))
 
     async def _try_observe(self) -> Mapping[str, MemberState]:
         """Observe the members. Return an empty mapping if that fails."""

@@ -6,8 +6,20 @@ that died and came back between two observations has a new identity, which also 
 
 from collections.abc import Collection, Iterator, Mapping
 
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.protocol import Environment, ReadsExits, ReadsOutput
 from meshkit_chaos.faults import MemberState
 from meshkit_chaos.verdict.journal import events as ev
+
+
+async def read_exit(environment: Environment, member: str) -> ev.MemberExit | None:
+    """Return how a member ended, as far as the environment can tell, or None if it did not end by itself."""
+    if isinstance(environment, ReadsExits):
+        try:
+            return await environment.last_exit(member)
+        except EnvironmentProblem:
+            return None
+    return ev.MemberExit(output=await environment.last_output(member) if isinstance(environment, ReadsOutput) else "")
 
 
 class DeathDetector:

@@ -22,10 +22,10 @@ from meshkit_chaos.run.searches.shrink_algorithm import Stopped
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import convert, encode
+from meshkit_chaos.verdict.failure_causes import find_failure_causes
 from meshkit_chaos.verdict.invocation_log import InvocationEnded, JsonLinesWriter, read_invocation_log
 from meshkit_chaos.verdict.model import Verdict
-from meshkit_chaos.verdict.repeats.scenario import objective_verdicts
-from meshkit_chaos.verdict.validity.failed_starts import FAILED_START_PREFIX
+from meshkit_chaos.verdict.repeats.scenario import searched_verdicts
 
 LOG: Final = "shrink.jsonl"
 TRIES: Final = "tries"
@@ -67,14 +67,12 @@ ShrinkLogLine = ShrinkStarted | AttemptEnded
 
 def kinds_of_failure(verdict: Verdict, objective: str) -> frozenset[str]:
     """Return how an objective failed in a run: by which anomalies, by its own miss, or through another check of the run."""
-    if objective_verdicts(verdict).get(objective) != "fail":
+    if searched_verdicts(verdict).get(objective) != "fail":
         return frozenset()
     failures = [finding for finding in verdict.findings if finding.verdict == "fail" and not finding.informational]
     if own := next((finding for finding in failures if (finding.about, finding.id) == ("objective", objective)), None):
         return frozenset(own.history.anomalies if own.history else ()) or frozenset({"missed"})
-    # The ids name members and steps, which a smaller scenario may change.
-    others = (finding for finding in failures if finding.about != "objective")
-    return frozenset(FAILED_START_PREFIX if finding.id.startswith(FAILED_START_PREFIX) else finding.about for finding in others)
+    return frozenset(find_failure_causes(verdict))
 
 
 def read_shrink_log(folder: Path) -> tuple[ShrinkStarted, tuple[AttemptEnded, ...]]:
@@ -200,7 +198,7 @@ class ShrinkAttempts:
         out = self._template.out / relative
         try:
             verdict = run_campaign(replace(self._template, out=out, scenarios=(scenario,), once=True), self._clock)
-            result = objective_verdicts(verdict.runs[0]).get(self._objective) if verdict.runs else None
+            result = searched_verdicts(verdict.runs[0]).get(self._objective) if verdict.runs else None
             line = AttemptEnded(
                 form=digest,
                 purpose=purpose,

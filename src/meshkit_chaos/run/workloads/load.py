@@ -5,10 +5,12 @@ The load shares the runner's event loop, so every request also records how much 
 
 import asyncio
 import resource
+from bisect import insort
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
 from itertools import count
+from operator import attrgetter
 from typing import Final
 
 from meshkit_chaos.base.clock import Clock
@@ -42,6 +44,9 @@ class RunningLoad:
         assert workload.load
         self.workload = workload
         self.completed: list[LoadRequest] = []
+        self.requests: list[LoadRequest] = []
+        """All completed requests, ordered by their start."""
+        self.member_count = len(members)
         self.stopping = False
         self.under_way = asyncio.Event()
         """Set when a request has succeeded."""
@@ -50,6 +55,8 @@ class RunningLoad:
         self._max_in_progress = resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _DESCRIPTORS_PER_REQUEST // loads
         self._timeout_error = f"no complete response within {workload.timeout}"
         self._in_progress = 0
+        self._pending: dict[int, int] = {}
+        """The start of each request in progress, by the time at which it was due."""
         self._windows: dict[object, list[asyncio.Future[LoadRequest]]] = {}
         self._stalled = self._slept_at = self._wake_at = 0
         self._mask: Callable[[str], str] = str
@@ -93,6 +100,10 @@ class RunningLoad:
             for window in self._windows.values():
                 window.append(task)
 
+    def complete_until(self, now: int) -> int:
+        """Return the time before which every request that was sent has its outcome."""
+        return next(iter(self._pending.values()), now)
+
     def _skip(self, due: int, reason: str, *, late: int = 0) -> None:
         self.completed.append(LoadRequest(due, "unsent", reason, late, late))
 
@@ -112,6 +123,7 @@ class RunningLoad:
     async def _send(self, client: WorkloadClient, member: str, due: int) -> LoadRequest:
         start, timer = self._clock.monotonic_ns(), MemberTimeout(self._timeout)
         stalled, late = self._total_stall(start), max(0, start - due)
+        self._pending[due] = start
         outcome: Outcome = "timeout"
         error = self._timeout_error
         with suppress(TimeoutError):
@@ -129,6 +141,8 @@ class RunningLoad:
         delay = min(took, stalled + round((watch.preparing + watch.relayed) * 1e9))
         request = LoadRequest(start, outcome, error and self._mask(error), late + took, late + delay)
         self.completed.append(request)
+        insort(self.requests, request, key=attrgetter("start"))
+        del self._pending[due]
         if outcome == "ok":
             self.under_way.set()
         return request

@@ -95,6 +95,9 @@ class _RunningWorkload:
         self._refused_since: dict[str, int] = {}
         """For each lock, when the first unsuccessful ``acquire`` since its last grant was sent."""
         self._granted_finally = False
+        self.last_success: dict[str, int] = {}
+        """For each kind of operation, when the latest successful one was sent."""
+        self.last_error: dict[str, str] = {}
 
     def _issue_numbers(self) -> Iterator[int]:
         while True:
@@ -228,6 +231,10 @@ class _RunningWorkload:
         message = self._to_storable_text(self.redactor.text(reply.error))
         error = None if reply.declined else " ".join(message.split())[:_MAX_ERROR_LENGTH] or None
         record(Event(process, _EVENT_TYPES[reply.outcome], request.f, value, request.key, now, member, error))
+        if reply.outcome == "ok":
+            self.last_success[request.f] = max(timing.start, self.last_success.get(request.f, 0))
+        else:
+            self.last_error[request.f] = error or "declined"
         if request.f in _INSERTIONS and reply.outcome != "ok":
             self._expected[request.key].discard(request.value)
         elif request.f == "add" and self.workload.model == "set":
@@ -300,7 +307,7 @@ class WorkloadRunner:
         self._within, self._clock, self._environment = plan.scenario.rollback.within, clock, environment
         loads = [workload for workload in plan.scenario.workloads if workload.load]
         members, virtual = tuple(member.name for member in plan.environment.members), kind_of(plan.environment).virtual
-        self._loads = {load.name: RunningLoad(load, members, clock, virtual=virtual, loads=len(loads)) for load in loads}
+        self.loads = {load.name: RunningLoad(load, members, clock, virtual=virtual, loads=len(loads)) for load in loads}
         self._workloads = {
             workload.name: _RunningWorkload(workload, plan, environment, clock, run=run)
             for workload in plan.scenario.workloads
@@ -325,12 +332,12 @@ class WorkloadRunner:
         for running in self._workloads.values():
             running.redactor = redactor
             self._clients += (asyncio.create_task(running.run_client(number)) for number in range(running.client_count))
-        self._clients += (asyncio.create_task(self._run_load(load, redactor)) for load in self._loads.values())
+        self._clients += (asyncio.create_task(self._run_load(load, redactor)) for load in self.loads.values())
         for task in self._clients:
             task.add_done_callback(
                 lambda done: sink.on_error(error) if not done.cancelled() and (error := done.exception()) else None
             )
-        while self._workloads or self._loads:
+        while self._workloads or self.loads:
             await asyncio.sleep(flush_every_s)
             await asyncio.shield(self._flush(sink))
 
@@ -343,13 +350,13 @@ class WorkloadRunner:
             async with asyncio.timeout((deadline - self._clock.monotonic_ns()) / 1e9):
                 for running in self._workloads.values():
                     await running.under_way.wait()
-                for load in self._loads.values():
+                for load in self.loads.values():
                     await load.under_way.wait()
 
     async def measure(self, probe: Probe) -> CheckResult:
         """Take one sample for the probe of an indicator on a workload."""
         assert isinstance(probe.check, WorkloadCheck)
-        if (running := self._workloads.get(probe.check.workload) or self._loads.get(probe.check.workload)) is None:
+        if (running := self._workloads.get(probe.check.workload) or self.loads.get(probe.check.workload)) is None:
             return not_checked(f"the workload {probe.check.workload} is not running")
         return await running.measure(probe.check, probe.every, self._thresholds.get(probe.name))
 
@@ -358,7 +365,7 @@ class WorkloadRunner:
         sink, self._sink = self._sink, None
         if sink is None:
             return
-        for load in self._loads.values():
+        for load in self.loads.values():
             load.stopping = True
         await asyncio.gather(
             *(workload.await_final_grant(within=self._within, aborted=aborted) for workload in self._workloads.values())
@@ -369,7 +376,7 @@ class WorkloadRunner:
             await self.cancel()
         await asyncio.gather(*self._clients, return_exceptions=True)
         await self._flush(sink)
-        for name in () if self._unwritable else self._loads:
+        for name in () if self._unwritable else self.loads:
             sink.record(ev.WorkloadFinished(workload=name, final_read=False))
         await asyncio.gather(*(self._finish_workload(name, sink, aborted) for name in self._workloads))
 
@@ -391,6 +398,11 @@ class WorkloadRunner:
                     diverged=running.diverged,
                 )
             )
+
+    def find_unsuccessful_operations(self, name: str, *, since: int) -> dict[str, str]:
+        """Return the kinds of a workload's operations that last succeeded before a monotonic time, with their last errors."""
+        running = self._workloads[name]
+        return {kind: running.last_error.get(kind, "") for kind, at in sorted(running.last_success.items()) if at < since}
 
     def added_values(self) -> dict[str, set[Hashable]]:
         """Return what each workload has added to its sets so far, in the form of ``read_stored_values``."""
@@ -418,7 +430,7 @@ class WorkloadRunner:
                 lines, running.lines = running.lines, []
                 if lines and (block := await self._keep(sink, b"".join(lines))):
                     sink.record(ev.OperationsFlushed(workload=name, block=block, events=len(lines)))
-            for name, load in self._loads.items():
+            for name, load in self.loads.items():
                 requests, load.completed = load.completed, []
                 if requests and (block := await self._keep(sink, encode_requests(requests))):
                     sink.record(ev.RequestsFlushed(workload=name, block=block, requests=len(requests)))

@@ -113,6 +113,7 @@ def build_environment_description(text: EnvironmentText, *, at: Location, path: 
         tls=build_tls_files(text.tls),
         named_levers=build_named_levers(text.named_levers),
         upgrade=text.upgrade.value() if isinstance(text.upgrade, UpgradeText) else UNSET,  # a plug-in may redefine the key
+        may_exit=tuple(text.may_exit or ()) or UNSET,
         accepted_risks=tuple(sorted(set(text.accept_risks or ()))) or UNSET,
     )
     document = file_format_of(text.kind)

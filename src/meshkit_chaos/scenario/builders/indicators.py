@@ -27,7 +27,7 @@ from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES_OF_ANY_KIND, Templ
 from meshkit_chaos.scenario.yaml.bindings import build_value, field_default
 from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Band, CommandCheck, Duration, HttpCheck, Indicator, Probe
-from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE, ReadyCheck, WorkloadCheck
+from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE, BuiltInCheck, WorkloadCheck
 from meshkit_chaos.slo.workload import Workload
 
 _BUILT_IN_METRICS: Final = frozenset({"up", *PROBE_SERIES})
@@ -275,8 +275,8 @@ def _default_need(text: ProbeText, environment: EnvironmentDescription | None) -
 
     Behind a load balancer, ``any`` would let the requests that reach a healthy member hide those that fail.
     """
-    if isinstance(check := text.value(), CommandCheck | ReadyCheck):
-        return "any"
+    if isinstance(check := text.value(), CommandCheck | BuiltInCheck):
+        return "all" if text.certificate else "any"
     address = check.url if isinstance(check, HttpCheck) else check.address
     if environment is not None and environment.network and not text.asked_from and _LOOPBACK.match(address):
         return "any"  # each member has its own loopback interface
@@ -365,14 +365,15 @@ def _build_probe(name: str, text: ProbeText, *, at: Location, context: LintConte
     lint_check(check, at=at, known=context.known_templates)
     if text.asked_from is not None and context.environment is not None:
         lint_client_name(text.asked_from, context.environment, at=at.child("from"))
-    if text.asked_from is not None and text.ready:
-        message = "`from` cannot be combined with `ready`, which sends no request"
+    built_in = "ready" if text.ready else "certificate" if text.certificate else ""
+    if text.asked_from is not None and built_in:
+        message = f"`from` cannot be combined with `{built_in}`, which sends no request"
         at.child("from").report("MC014", message, hint="remove `from`", of_key=True)
-    is_expensive = isinstance(check, CommandCheck | ReadyCheck)
+    is_expensive = isinstance(check, CommandCheck | BuiltInCheck)
     every = text.every or (_MIN_COMMAND_INTERVAL if is_expensive else field_default(Probe.every))
     fastest = _MIN_COMMAND_INTERVAL if is_expensive else _MIN_PROBE_INTERVAL
     if every < fastest:
-        what = "a `ready` check" if text.ready else "a command" if is_expensive else "a probe"
+        what = f"a `{built_in}` check" if built_in else "a command" if is_expensive else "a probe"
         at.child("every").report(
             "MC119", f"running {what} every {every} is too often; the shortest interval is {fastest}", hint=f"write {fastest}"
         )

@@ -3,7 +3,7 @@
 Only invalid faults and fault parameters are reported here. The lint rules check everything else.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 
 from msgspec import UNSET, Struct, structs
@@ -123,9 +123,9 @@ def build_scenario_draft(
         *(place("invariants").child(number) for number in invariants),
     )
     scenario = structs.replace(scenario, objectives=(*scenario.objectives, *invariants.values()))
-    uses = tuple(
-        _find_indicator_uses(scenario, text.rollback or defaults.rollback or RollbackText(), place, placed, objectives_at)
-    )
+    rollback = text.rollback or defaults.rollback or RollbackText()
+    uses = tuple(_find_indicator_uses(scenario, place, placed, objectives_at))
+    uses += tuple(_find_rollback_uses(rollback, place("rollback"), workloads=context.workloads or {}))
     used = with_probe_dependencies((name for name, _ in uses), measured)
     indicators = tuple(found.indicator for name, found in measured.items() if name in used)
     complete = structs.replace(scenario, indicators=indicators)
@@ -134,7 +134,7 @@ def build_scenario_draft(
         complete, workloads=tuple(workload for workload in workloads if workload.name in complete.named_workloads)
     )
     return ScenarioDraft(
-        scenario=complete,
+        scenario=_with_verified_workloads(complete, may_stay_bad=rollback.may_stay_bad or ()),
         text=text,
         at=at,
         defaults_at=defaults_at,
@@ -143,6 +143,15 @@ def build_scenario_draft(
         shared=defaults,
         objectives_at=objectives_at,
     )
+
+
+def _with_verified_workloads(scenario: Scenario, *, may_stay_bad: Collection[str]) -> Scenario:
+    """List the loads and workloads to verify after the rollback. An exception names one, or an indicator that measures it."""
+    if scenario.quiet or not scenario.blocking_workloads:
+        return scenario
+    others = tuple(objective for objective in scenario.objectives if objective.indicator not in may_stay_bad)
+    verified = (name for name in structs.replace(scenario, objectives=others).blocking_workloads if name not in may_stay_bad)
+    return structs.replace(scenario, rollback=structs.replace(scenario.rollback, workloads=tuple(verified)))
 
 
 def with_probe_dependencies(names: Iterable[str], measured: Mapping[str, AnalysedIndicator]) -> frozenset[str]:
@@ -271,12 +280,11 @@ def _build_ramp(text: RampText) -> Ramp:
 
 def _find_indicator_uses(
     scenario: Scenario,
-    rollback: RollbackText,
     locate: Callable[[str], Location],
     steps: list[LocatedStep],
     objectives_at: tuple[Location, ...],
 ) -> Iterator[tuple[str, Location]]:
-    """Yield the name and location of every reference to an indicator in a scenario."""
+    """Yield the name and location of every reference to an indicator in a scenario, apart from its rollback."""
     for number, name in enumerate(scenario.steady_state.indicators):
         yield name, locate("steady_state").child("indicators", number)
     for number, prerequisite in enumerate(scenario.prerequisites):
@@ -292,5 +300,11 @@ def _find_indicator_uses(
             yield objective.indicator, at.child(objective.form)
     for number, rail in enumerate(scenario.guard_rails):
         yield rail.indicator, locate("guard_rails").child(number, "indicator")
-    for key, names in (("verify", rollback.verify), ("may_stay_bad", rollback.may_stay_bad)):
-        yield from ((name, locate("rollback").child(key, number)) for number, name in enumerate(names or ()))
+
+
+def _find_rollback_uses(rollback: RollbackText, at: Location, *, workloads: Collection[str]) -> Iterator[tuple[str, Location]]:
+    """Yield each indicator that ``rollback`` names, with its location. ``may_stay_bad`` can also name ``workloads``."""
+    yield from ((name, at.child("verify", number)) for number, name in enumerate(rollback.verify or ()))
+    for number, name in enumerate(rollback.may_stay_bad or ()):
+        if name not in workloads:
+            yield name, at.child("may_stay_bad", number)

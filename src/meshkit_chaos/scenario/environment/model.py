@@ -9,6 +9,8 @@ Secrets are only references here. Their values are read when they are used, and 
 record.
 """
 
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
 from typing import Any, Literal, cast
 
 from msgspec import UNSET, Struct, UnsetType
@@ -348,6 +350,11 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     accepted_risks: tuple[str, ...] | UnsetType = UNSET
     redact: dict[str, bool] | UnsetType = UNSET
     proxies: dict[str, ProxySettings] | UnsetType = UNSET
+    may_exit: tuple[str, ...] | UnsetType = UNSET
+
+    def select_may_exit(self, names: Iterable[str]) -> frozenset[str]:
+        """Return those of the members and dependencies that are designed to exit."""
+        return frozenset(name for name in names if any(fnmatchcase(name, pattern) for pattern in self.may_exit or ()))
 
     def settings_as[Settings: Struct](self, settings_type: type[Settings]) -> Settings:
         """Return the ``settings`` that are specific to this kind of environment, converted from plain data to a struct."""

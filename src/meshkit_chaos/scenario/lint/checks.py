@@ -7,7 +7,7 @@ from typing import Final
 from meshkit_chaos.scenario.templates import TemplateNames, template_problem
 from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Check, CommandCheck, HttpCheck, TcpCheck
-from meshkit_chaos.slo.probe import ReadyCheck
+from meshkit_chaos.slo.probe import CertificateCheck, ReadyCheck
 
 _URL_PREFIXES: Final = ("http://", "https://", "${")
 _FULL_ADDRESS_TEMPLATE: Final = re.compile(r"\$\{(joined|var|secret)\.")
@@ -60,5 +60,5 @@ def templated_strings(check: Check, at: Location) -> Iterator[tuple[Location, st
         case CommandCheck():
             for position, argument in enumerate(check.argv):
                 yield at.child("command", position), argument
-        case ReadyCheck():
+        case ReadyCheck() | CertificateCheck():
             pass

@@ -294,6 +294,11 @@ class EnvironmentText(StrictModel):
         EnvironmentDescription.lease,
         examples=["staging"],
     )
+    may_exit: list[Line] | None = optional_key(
+        "The members and dependencies that are designed to exit and be restarted, as names or globs. Any other exit that no "
+        "fault expects is a crash.",
+        examples=[["worker-*"]],
+    )
     accept_risks: list[RiskName] | None = optional_key(
         "The risks that only cause a warning, instead of rejecting the run. Each rejection names its risk.",
         examples=[["unmeasured-memory"]],

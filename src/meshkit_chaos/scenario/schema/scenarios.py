@@ -45,7 +45,7 @@ from meshkit_chaos.scenario.yaml.field_types import (
 )
 from meshkit_chaos.scenario.yaml.strict_model import StrictModel
 from meshkit_chaos.slo import Check, Indicator, Probe
-from meshkit_chaos.slo.probe import ReadyCheck
+from meshkit_chaos.slo.probe import CertificateCheck, ReadyCheck
 
 NameList = Annotated[list[Line], Field(min_length=1)]
 PositiveCount = Annotated[int, Field(ge=1, le=1000)]
@@ -54,14 +54,18 @@ PositiveCount = Annotated[int, Field(ge=1, le=1000)]
 class ProbeText(CheckText):
     """A health check that runs against every member at a fixed interval, during the whole run."""
 
-    CHECKS: ClassVar[tuple[str, ...]] = (*CheckText.CHECKS, "ready")
+    CHECKS: ClassVar[tuple[str, ...]] = (*CheckText.CHECKS, "ready", "certificate")
 
     ready: Literal[True] | None = optional_key(
         "Send no request, and read whether Docker reports the container as healthy, or Kubernetes reports the pod as Ready. "
         "That status lags behind the member by up to several intervals of its health check."
     )
+    certificate: Literal[True] | None = optional_key(
+        "Check that a new TLS handshake returns the certificate that is in the member's file, which shows whether the member "
+        "has reloaded it. The environment needs `certificates`. The default of `need` is `all`."
+    )
     every: PositiveDuration | None = optional_key(
-        "How often each member is probed. A `command` or `ready` check runs at most once per second.",
+        "How often each member is probed. A `command`, `ready` or `certificate` check runs at most once per second.",
         default=field_default(Probe.every),
         examples=["100ms"],
     )
@@ -89,7 +93,7 @@ class ProbeText(CheckText):
     )
 
     def value(self) -> Check:
-        return ReadyCheck() if self.ready else super().value()
+        return ReadyCheck() if self.ready else CertificateCheck() if self.certificate else super().value()
 
 
 class IndicatorText(StrictModel):
@@ -358,8 +362,8 @@ class RollbackText(StrictModel):
         examples=[["replicated"]],
     )
     may_stay_bad: NameList | None = optional_key(
-        "Indicators of `steady_state` that need not be good after the rollback, because the scenario ends in another state on "
-        "purpose.",
+        "The indicators of `steady_state`, loads and workloads that need not be good after the rollback, because the scenario "
+        "ends in another state on purpose.",
         examples=[["replicated"]],
     )
 

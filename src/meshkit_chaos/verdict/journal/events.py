@@ -332,14 +332,25 @@ REDEPLOYED: Final = "somebody deployed it anew"
 """The prefix of the ``detail`` of a ``member.died`` event if the member was redeployed from outside the run."""
 
 
+class MemberExit(Struct, frozen=True, kw_only=True):
+    """How a member's main process ended. ``code`` is its exit code, 128 plus the number of a fatal signal, or null if the
+    environment cannot tell. ``output`` quotes the member's last lines.
+    """
+
+    code: int | None = None
+    output: str = ""
+
+
 class MemberDied(Event, frozen=True, kw_only=True, tag="member.died"):
     """A member without an active fault exited by itself, or was replaced from outside the run.
 
     The entry has the time at which the run noticed that. Members are polled every 0.5 to 2 s, depending on the environment.
+    ``exit`` is recorded only for a member or dependency of an environment that the run deployed.
     """
 
     member: str
     detail: str
+    exit: MemberExit | UnsetType = UNSET
 
 
 class RollbackStarted(Event, frozen=True, kw_only=True, tag="rollback.started"):
@@ -395,6 +406,18 @@ class RequestsFlushed(Event, frozen=True, kw_only=True, tag="requests.flushed"):
     workload: str
     block: str
     requests: int
+
+
+class WorkloadVerified(Event, frozen=True, kw_only=True, tag="workload.verified"):
+    """After the rollback, a load or workload was checked over the requests that it sent from ``start`` to ``end``.
+
+    ``unsuccessful``: each kind of a workload's operations that had worked before and did not succeed then, with its last error.
+    """
+
+    workload: str
+    start: int
+    end: int
+    unsuccessful: dict[str, str] = {}
 
 
 class FinalReadStarted(Event, frozen=True, kw_only=True, tag="final_read.started"):
@@ -569,6 +592,7 @@ AnyEvent = (
     | SamplesFlushed
     | OperationsFlushed
     | RequestsFlushed
+    | WorkloadVerified
     | FinalReadStarted
     | WorkloadFinished
     | RequestsCounted

@@ -14,6 +14,7 @@ from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Indicator, Objective
 from meshkit_chaos.verdict.excuses.causes import find_causes
 from meshkit_chaos.verdict.excuses.findings import excuse_anomalies, excuse_expired_wait, excuse_outages, excuse_split_outage
+from meshkit_chaos.verdict.failure_causes import VERIFY_PREFIX
 from meshkit_chaos.verdict.indicators import IndicatorPoint, is_unstable
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import Record, fault_windows, phase_spans
@@ -81,12 +82,12 @@ def judge_rollback(record: Record, scenario: Scenario) -> Iterator[Finding]:
     """Yield a finding on whether each ``rollback.verify`` indicator was good in the end, if any fault was injected."""
     if not fault_windows(record):
         return
-    for name in scenario.rollback.verify:
+    for name in scenario.verified_indicators:
         indicator = next((known for known in scenario.indicators if known.name == name), None)
         if indicator is None:
             yield Finding(
                 about="environment",
-                id=f"verify-{name}",
+                id=VERIFY_PREFIX + name,
                 verdict="inconclusive",
                 sentence=f"rollback.verify names the indicator {name!r}, which the scenario does not have",
             )
@@ -141,7 +142,7 @@ def _judge_restored_indicator(record: Record, indicator: Indicator, lasting: Dur
         verdict, sentence = "pass", f"{name} was good after the rollback (its value was {_format_value(last)})"
     return Finding(
         about="environment",
-        id=f"verify-{name}",
+        id=VERIFY_PREFIX + name,
         verdict=verdict,
         sentence=sentence,
         hint=missing_metrics_hint(record, indicator.query) if verdict == "inconclusive" else "",

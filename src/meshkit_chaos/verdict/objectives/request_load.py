@@ -85,13 +85,23 @@ def judge_serve(record: Record, objective: Objective) -> Finding:
     is_whole = outcome_of(record) == "completed" and bool(ends)
     # The rest of a run that ended early could have lowered a share, but not a count.
     proven = objective if is_whole else _without_shares(objective)
-    if _is_missed(requests, proven, shortest_latency):
-        errors = Counter(request.error for request in requests if request.failed).most_common(3)
-        hint = "the most frequent errors: " + "; ".join(f"{error} ({count:,}×)" for error, count in errors) if errors else ""
-        return _excuse_miss(build(verdict="fail", sentence=sentence, hint=hint), record, requests, proven)
+    if is_missed(requests, proven, shortest_latency):
+        return excuse_miss(build(verdict="fail", sentence=sentence, hint=describe_errors(requests)), record, requests, proven)
     if doubt := next(_find_doubts(record, requests, objective, is_whole=is_whole), None):
         return build(verdict="inconclusive", sentence=f"{sentence}; but {doubt[0]}", hint=doubt[1], lacks_evidence=True)
     return build(verdict="pass", sentence=sentence)
+
+
+def describe_errors(requests: Sequence[LoadRequest]) -> str:
+    """Return a hint with the most frequent errors of the failed requests, or an empty string if none failed."""
+    errors = Counter(request.error for request in requests if request.failed).most_common(3)
+    return "the most frequent errors: " + "; ".join(f"{error} ({count:,}×)" for error, count in errors) if errors else ""
+
+
+def requests_needed(objective: Objective) -> int:
+    """Return the fewest requests among which an objective's share or percentile allows one bad request."""
+    shares = (objective.failed_share and objective.failed_share.value, objective.percentile and 1 - objective.percentile / 100)
+    return max((math.ceil(round(1 / share, 6)) for share in shares if share), default=1)
 
 
 def _without_shares(objective: Objective) -> Objective:
@@ -100,7 +110,7 @@ def _without_shares(objective: Objective) -> Objective:
     return structs.replace(objective, failed_share=UNSET if share is UNSET or share.value else share, latency=latency)
 
 
-def _is_missed(requests: Sequence[LoadRequest], objective: Objective, latency_of: Callable[[LoadRequest], float]) -> bool:
+def is_missed(requests: Sequence[LoadRequest], objective: Objective, latency_of: Callable[[LoadRequest], float]) -> bool:
     latencies = list(map(latency_of, requests))
     failed = latencies.count(math.inf)
     if objective.failed_count is not UNSET and failed > objective.failed_count:
@@ -119,12 +129,11 @@ def _find_doubts(
         yield f"{_BEHIND}, and left out {count}: {unsent[0].error}", _BUSY_HINT
     if not is_whole:
         yield "the run ended early", ""
-    if _is_missed(requests, objective, longest_latency):
+    if is_missed(requests, objective, longest_latency):
         if unknown := [request for request in requests if request.outcome == "unknown"]:
             yield f"the outcome of {format_count(len(unknown), 'request')} is unknown: {unknown[0].error}", _BUSY_HINT
         yield "meshkit-chaos itself may have delayed the slow requests", _BUSY_HINT
-    shares = (objective.failed_share and objective.failed_share.value, objective.percentile and 1 - objective.percentile / 100)
-    if len(requests) < (needed := max((math.ceil(round(1 / share, 6)) for share in shares if share), default=1)):
+    if len(requests) < (needed := requests_needed(objective)):
         yield f"these limits need at least {needed:,} requests", "raise the workload's `rate`, or make the phase longer"
     if stall := describe_changed_timing(record):
         yield f"{stall}, so the run did not follow its plan", ""
@@ -150,7 +159,7 @@ def _describe(facts: RequestFacts, objective: Objective, period: str) -> str:
     return text
 
 
-def _excuse_miss(failure: Finding, record: Record, requests: Sequence[LoadRequest], objective: Objective) -> Finding:
+def excuse_miss(failure: Finding, record: Record, requests: Sequence[LoadRequest], objective: Objective) -> Finding:
     """Excuse a miss that disappears once each request is shortened by the time that the test setup can have cost it."""
     used: dict[Cause, None] = {}
     first_failure = next((request for request in requests if request.failed), None)
@@ -184,6 +193,6 @@ def _excuse_miss(failure: Finding, record: Record, requests: Sequence[LoadReques
             return 0
         return math.inf if request.failed and not (request.outcome == "timeout" and lost > own / 2) else own - lost
 
-    if not (behind or find_causes(record)) or _is_missed(requests, objective, excused_latency):
+    if not (behind or find_causes(record)) or is_missed(requests, objective, excused_latency):
         return failure
     return excuse(failure, list(used), lost_time(list(used), requests[0].start, record.entries[-1].t))

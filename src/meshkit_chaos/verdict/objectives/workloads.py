@@ -17,6 +17,7 @@ from meshkit_chaos.slo.workload import EXTRA_OUTPUT, UNREADABLE_VALUE, Workload
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import FaultWindow, Record, fault_windows
 from meshkit_chaos.verdict.model import Finding, HistoryFacts, VerdictName, WitnessOperation
+from meshkit_chaos.verdict.validity.aborts import outcome_of
 
 _MIN_REFUSED: Final = 10
 _ADVICE: Final = "either that version is broken, or the scenario needs a longer `wait` step"
@@ -92,7 +93,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     result, coverage = record.cached(f"history of {name}", lambda: _evaluate_history(record, workload))
     ends = [(entry.seq, event.final_read) for entry, event in record.of(ev.WorkloadFinished) if event.workload == name]
     disagreement = next((event.disagreement for _, event in record.of(ev.WorkloadFinished) if event.workload == name), "")
-    unread = _NOT_GRANTED if workload.model == "lock" else "there is no final read"
+    was_tried = record.first(ev.FinalReadStarted) is not None or outcome_of(record) == "completed"
+    unread = _NOT_GRANTED if workload.model == "lock" and was_tried else "there is no final read"
     doubt = result.doubt or ("" if any(read for _, read in ends) else unread)
     if doubt.startswith("there is no final read") and record.first(ev.FinalReadStarted):
         doubt = _UNFINISHED

@@ -12,6 +12,7 @@ from msgspec import structs
 
 from meshkit_chaos.base.formatting import format_count, format_list
 from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.verdict.failure_causes import is_cause
 from meshkit_chaos.verdict.model import (
     Blame,
     EnvironmentName,
@@ -55,7 +56,8 @@ def attribute_failures(runs: Sequence[Verdict], controls: Sequence[Verdict]) -> 
     """
     if not controls:
         return ()
-    failed = dict.fromkeys(name for run in runs for name, verdict in objective_verdicts(run).items() if verdict == "fail")
+    verdicts = (item for run in runs for item in objective_verdicts(run).items())
+    failed = dict.fromkeys(name for name, verdict in verdicts if verdict == "fail" and not is_cause(name))
     return tuple(_attribute_failure(name, _count_failures(name, runs), _count_failures(name, controls)) for name in failed)
 
 

@@ -12,6 +12,7 @@ from typing import Literal
 
 from meshkit_chaos.base.formatting import format_count, format_duration, format_list, format_measured_time
 from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.verdict.failure_causes import best_possible_verdict, find_failure_causes, is_cause
 from meshkit_chaos.verdict.model import Repetition, Verdict, VerdictName, worst_verdict
 from meshkit_chaos.verdict.repeats.excused_misses import Attempt, has_excused_miss, uncleared_misses
 from meshkit_chaos.verdict.repeats.injection_offsets import summarize_injections
@@ -93,21 +94,26 @@ def _open_decision(
     )
 
 
-def objective_verdicts(verdict: Verdict) -> dict[str, VerdictName]:
-    """Return each non-informational objective's verdict in a run, worsened by the run's other findings.
+def objective_verdicts(run: Verdict) -> dict[str, VerdictName]:
+    """Return the verdict of each objective that counts in a run, and of each other cause by which the run failed.
 
-    Those are the findings on assumptions, outcome and environment. If one of them fails, such as a missing recovery after the
-    rollback, that says nothing against an invariant, unless no other objective can carry the failure.
+    A check that is undecided or invalid lowers every objective's verdict. A check that failed is a cause of its own.
     """
-    context = [finding.verdict for finding in verdict.findings if finding.about != "objective" and not finding.informational]
-    objectives = [finding for finding in verdict.findings if finding.about == "objective" and not finding.informational]
-    invariants = {finding.id for finding in objectives if finding.history or finding.invariant}
-    carried = len(invariants) < len(objectives)
-    of_invariants = [one for one in context if one != "fail" or not carried]
-    return {
-        objective.id: worst_verdict([objective.verdict, *(of_invariants if objective.id in invariants else context)])
-        for objective in objectives
-    }
+    best = best_possible_verdict(run)
+    objectives = (finding for finding in run.findings if finding.about == "objective" and not finding.informational)
+    verdicts = {objective.id: worst_verdict([objective.verdict, best]) for objective in objectives}
+    return verdicts | dict.fromkeys(find_failure_causes(run), "fail")
+
+
+def searched_verdicts(run: Verdict) -> dict[str, VerdictName]:
+    """Return the objectives' verdicts for a search, which follows one objective and must not take a broken run for a good one.
+
+    A crash or a failed verification counts against every objective. Invariants are spared if there are other objectives.
+    """
+    verdicts = {name: verdict for name, verdict in objective_verdicts(run).items() if not is_cause(name)}
+    invariants = {finding.id for finding in run.findings if finding.history or finding.invariant}
+    charged = [name for name in verdicts if name not in invariants] or verdicts
+    return verdicts | dict.fromkeys(charged if find_failure_causes(run) else (), "fail")
 
 
 def decide_scenario(
@@ -147,13 +153,20 @@ def _outcomes_by_objective(
     ]
     outcomes = {}
     for name in list(dict.fromkeys(name for verdicts in per_run for name in verdicts)) or [""]:
-        verdicts = [own.get(name, _at_best_inconclusive(run.verdict)) for own, run in zip(per_run, runs, strict=True)]
+        verdicts = [own.get(name) or _verdict_without_finding(run, name) for own, run in zip(per_run, runs, strict=True)]
         attempts = [
             Attempt(run.moment or 0, passed=verdict == "pass", excused=has_excused_miss(run, name), busy=bool(run.busy))
             for verdict, run in zip(verdicts, runs, strict=True)
         ]
         outcomes[name] = (verdicts, attempts)
     return outcomes
+
+
+def _verdict_without_finding(run: Verdict, name: str) -> VerdictName:
+    """Return how a run counts for an objective or a cause that it does not list. A decided run shows that a cause is absent."""
+    if is_cause(name) and run.verdict in ("pass", "fail"):
+        return best_possible_verdict(run)
+    return _at_best_inconclusive(run.verdict)
 
 
 def _decide_objective(

@@ -1,11 +1,10 @@
-"""Findings on how a run went, apart from its objectives: its outcome, missing steps and unexpected member deaths.
+"""Findings on how a run went, apart from its objectives: its outcome, missing steps and problems of the tool.
 
 A run that ended early is at best inconclusive, because what it did not do or observe is no evidence. Its objectives can still
 fail.
 """
 
 from collections.abc import Iterator
-from typing import Final
 
 from msgspec import UNSET
 
@@ -21,9 +20,6 @@ def outcome_of(record: Record) -> OutcomeName:
     """Return the outcome in the journal's last entry, or ``crashed`` if that entry is not ``run.finished``."""
     last = record.entries[-1].event if record.entries else None
     return last.outcome if isinstance(last, ev.RunFinished) else "crashed"
-
-
-_MAY_EXIT_HINT: Final = "; if you expect this exit, for example after a failed health check, add `may_exit` to the step"
 
 
 def judge_outcome(record: Record) -> Finding:
@@ -126,34 +122,6 @@ def _completed_nodes(record: Record) -> set[str]:
     reverted = {event.node for _, event in record.of(ev.RevertDone)}
     ended |= {event.node for _, event in record.of(ev.AdjustDone) if isinstance(nodes.get(event.node), AdjustNode)}
     return ended | {node.id for node in nodes.values() if isinstance(node, RevertNode) and node.injection in reverted}
-
-
-def judge_deaths(record: Record) -> Iterator[Finding]:
-    """Yield an inconclusive finding for each member that exited without an active fault.
-
-    It is not invalid, because a fault elsewhere in the system may have caused the exit. It is not a pass, because more than the
-    planned fault occurred. It is not a failure either: the objectives determine whether the service suffered.
-    """
-    outside = {one.where.partition(" ")[2] for _, one in record.of(ev.ProblemNoted) if one.outside_at is not UNSET}
-    failed_starts = {event.member for _, event in record.of(ev.StartFailed)}
-    for entry, event in record.of(ev.MemberDied):
-        if event.member in failed_starts:
-            continue
-        deployed = event.detail.startswith(ev.REDEPLOYED)
-        what = "exited after a change from outside" if event.member in outside else "exited by itself, without an active fault"
-        what = "was redeployed during the run" if deployed else what
-        what = "did not recover by itself" if event.detail in ev.NOT_RECOVERED else what
-        advice = "" if event.detail in ev.NOT_RECOVERED or event.member in outside else _MAY_EXIT_HINT
-        yield Finding(
-            about="outcome",
-            id=f"member-died-{event.member}",
-            verdict="inconclusive",
-            sentence=f"{event.member} {what}: {event.detail}",
-            hint="run again when no deployment is in progress, or require a lease"
-            if deployed
-            else f"see the log of {event.member}{advice}",
-            evidence=(entry.seq,),
-        )
 
 
 def judge_problems(record: Record) -> Iterator[Finding]:

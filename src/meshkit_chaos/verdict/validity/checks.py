@@ -14,7 +14,7 @@ from msgspec import structs
 
 from meshkit_chaos.base.formatting import format_count, format_duration, format_list, format_share
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.faults.conditions import NOT_MEASURED
+from meshkit_chaos.faults.conditions import NEVER_SERVED, NOT_MEASURED
 from meshkit_chaos.plan.nodes import InjectNode
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Indicator
@@ -290,7 +290,9 @@ def _judge_fault_effect(record: Record, node: InjectNode, window: FaultWindow | 
     ineffective = [event for _, event in observations if not event.bit]
     if ineffective:
         members = format_list(f"{event.member}: {event.detail}" for event in ineffective)
-        if all(event.detail.startswith(NOT_MEASURED) for event in ineffective) or _impact_may_be_missed(record, window):
+        if all(event.detail.startswith((NOT_MEASURED, NEVER_SERVED)) for event in ineffective) or _impact_may_be_missed(
+            record, window
+        ):
             return assumption_finding(
                 name,
                 "inconclusive",

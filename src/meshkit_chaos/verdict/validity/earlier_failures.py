@@ -10,6 +10,7 @@ from msgspec import structs
 
 from meshkit_chaos.faults.builtin.upgrade import UPGRADE
 from meshkit_chaos.plan.nodes import InjectNode
+from meshkit_chaos.verdict.failure_causes import CRASH_PREFIX
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import Record, fault_windows
 from meshkit_chaos.verdict.model import Finding
@@ -40,10 +41,14 @@ def keep_earlier_failures(
         steps[finding.id].id for finding in findings if finding.id in steps and finding.verdict == "pass"
     } | ended_early.keys()
     earlier = {event.fault for entry, event in record.of(ev.FaultIntended) if event.node in effective and entry.seq < first.seq}
+    has_crash = any(name.startswith(CRASH_PREFIX) for name in failed)
+    if has_crash:  # it needs no proof of a fault's effect, and may itself have prevented that proof
+        earlier |= {event.fault for _, event in record.of(ev.FaultIntended)}
     is_upgrade = any(node.step.fault == UPGRADE.kind for node in steps.values())
     if not earlier or (is_upgrade and UPGRADE.kind not in earlier):  # before an upgrade, only the old version can have failed
         return findings
-    if _may_have_caused_harm(record, spoiled) and failed.isdisjoint(_failure_ids(evaluate(cut_at(record, first.t)))):
+    is_in_doubt = not has_crash and _may_have_caused_harm(record, spoiled)
+    if is_in_doubt and failed.isdisjoint(_failure_ids(evaluate(cut_at(record, first.t)))):
         return findings
     return [
         structs.replace(finding, verdict="inconclusive") if finding.id in steps and steps[finding.id].id in spoiled else finding

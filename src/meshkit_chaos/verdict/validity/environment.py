@@ -7,6 +7,8 @@ deployed it, a complete teardown.
 from collections.abc import Iterator
 from typing import Final
 
+from msgspec import UNSET
+
 from meshkit_chaos.base.formatting import format_list
 from meshkit_chaos.faults.builtin.upgrade import UPGRADE
 from meshkit_chaos.verdict.journal import events as ev
@@ -74,7 +76,8 @@ def _dirty_hint(record: Record) -> str:
 def _find_dirty_reasons(record: Record) -> Iterator[tuple[str, tuple[int, ...]]]:
     """Yield each reason why the environment is dirty, with the journal entries that show it."""
     torn_down = complete_teardown_evidence(record)
-    if torn_down and record.first(ev.StartFailed) is not None:
+    has_exit = any(event.exit is not UNSET for _, event in record.of(ev.MemberDied))
+    if torn_down and (has_exit or record.first(ev.StartFailed) is not None):
         return  # the system failed, not the rollback, and the verdict reports that
     if torn_down and any(window.failed and window.fault == UPGRADE.kind for window in fault_windows(record)):
         return  # only a persistent environment gets its first version back

@@ -1,13 +1,13 @@
 """Findings for members that a fault or its revert could not start again, or that did not stay ready after an upgrade."""
 
 from collections.abc import Iterator
-from typing import Final
 
 from msgspec import structs
 
 from meshkit_chaos.base.formatting import format_list
 from meshkit_chaos.verdict.excuses.causes import find_causes
 from meshkit_chaos.verdict.excuses.findings import excuse_expired_wait
+from meshkit_chaos.verdict.failure_causes import FAILED_START_PREFIX
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import Record, fault_windows
 from meshkit_chaos.verdict.model import Finding
@@ -15,8 +15,6 @@ from meshkit_chaos.verdict.objectives.rollouts import is_rollout
 from meshkit_chaos.verdict.validity.checks import describe_file_damage
 from meshkit_chaos.verdict.validity.machine_load import find_shortages
 from meshkit_chaos.verdict.validity.outside_changes import find_outside_changes
-
-FAILED_START_PREFIX: Final = "start-failed-"
 
 
 def judge_failed_starts(record: Record) -> Iterator[Finding]:

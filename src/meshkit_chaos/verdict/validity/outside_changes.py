@@ -5,6 +5,7 @@ from typing import Final
 from msgspec import UNSET
 
 from meshkit_chaos.faults import Impose, NamedLever
+from meshkit_chaos.plan.nodes import InjectNode
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import NOTED_WITHIN_NS, Cause, Record
 
@@ -17,8 +18,10 @@ def find_outside_changes(record: Record) -> tuple[Cause, ...]:
     Custom actions, and systems that fence their members, use the same APIs as an outsider. In runs with either, only the
     tool's own replacement of a member counts.
     """
+    steps = {node.id: node.step for node in record.started.plan.nodes if isinstance(node, InjectNode)} if record.started else {}
     may_be_intended = any(
-        intent.may_exit or any(isinstance(call, Impose) and isinstance(call.condition, NamedLever) for call in intent.calls)
+        (intent.node in steps and steps[intent.node].may_exit)
+        or any(isinstance(call, Impose) and isinstance(call.condition, NamedLever) for call in intent.calls)
         for _, intent in record.of(ev.FaultIntended)
     )
     return tuple(

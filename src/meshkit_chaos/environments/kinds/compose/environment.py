@@ -109,7 +109,7 @@ from meshkit_chaos.scenario.environment_kinds.compose.kind import KIND, compose_
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted, RequestsCounted
+from meshkit_chaos.verdict.journal.events import MemberExit, MemberUp, ProblemNoted, RequestsCounted
 lazy from meshkit_chaos.environments.workload_clients.clients import open_client  # not in watchdogs
 
 
@@ -495,6 +495,14 @@ class ComposeEnvironment:
 
     async def last_output(self, member: str) -> str:
         return await self._lifecycle.last_output(member)
+
+    async def last_exit(self, member: str) -> MemberExit | None:
+        output = await self.last_output(member)  # first, so that the Engine has had time to report the exit
+        container = (await self.containers.all()).get(member)
+        if container is None or member in self._incidents.stopped_outside:
+            return None
+        code = self._incidents.last_exit_code(member) if container.exit_status is None else container.exit_status
+        return MemberExit(code=code, output=output)
 
     async def list_processes(self, member: str) -> list[ListedProcess]:
         self._has_process_helpers = True

@@ -95,7 +95,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import MemberG
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted
+from meshkit_chaos.verdict.journal.events import MemberExit, MemberUp, ProblemNoted
 from meshkit_chaos.verdict.journal.samples import OverlappingPod
 lazy from meshkit_chaos.environments.workload_clients.clients import open_client  # not in watchdogs
 
@@ -485,6 +485,13 @@ class KubernetesEnvironment:
     async def read_readiness(self) -> dict[str, CheckResult]:
         pods = await self.scope.pods.fetch_pods()
         return {member: CheckResult(pod.all_ready, pod.not_ready_reason) for member, pod in pods.items()}
+
+    async def last_exit(self, member: str) -> MemberExit | None:
+        pod = self.scope.pods.last.get(member)
+        if pod is None or pod.terminating or not (end := self.scope.incidents.find_unexpected_exit(pod)):
+            return None
+        output = await fetch_log_tail(self.scope, pod, self.secrets.redactor, previous=pod.running)
+        return MemberExit(code=end["exitCode"], output=output)
 
     async def read_crash_output(self, member: str) -> str:
         pod = self.scope.pods.last.get(member)

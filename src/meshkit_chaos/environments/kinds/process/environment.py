@@ -82,8 +82,9 @@ from meshkit_chaos.plan import Capabilities, capabilities_of
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription, ReadinessCheck
 from meshkit_chaos.scenario.yaml.bindings import field_default
 from meshkit_chaos.slo import Check, CheckResult, Duration
+from meshkit_chaos.slo.probe import CertificateCheck
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.verdict.journal.events import MemberUp, RequestsCounted
+from meshkit_chaos.verdict.journal.events import MemberExit, MemberUp, RequestsCounted
 lazy from meshkit_chaos.environments.kinds.process import programs, specs  # the watchdog never needs them
 lazy from meshkit_chaos.environments.workload_clients.clients import open_client  # not in watchdogs
 
@@ -487,6 +488,12 @@ class ProcessEnvironment:
     async def last_output(self, member: str) -> str:
         return self._log_tail(member)
 
+    async def last_exit(self, member: str) -> MemberExit | None:
+        code = await self._processes.last_exit_code(member)
+        if code == 0 and await self._processes.of_member(member):  # a launcher has handed over to its daemon
+            return None
+        return MemberExit(code=code, output=self._log_tail(member))
+
     def _log_tail(self, member: str) -> str:
         return log_tail(self._specs[member], self.secrets.redactor, offset=self._log_offsets.get(member, 0))
 
@@ -510,6 +517,8 @@ class ProcessEnvironment:
 
         If ``detailed`` is true, the member's TLS certificate is verified as a real client would verify it.
         """
+        if isinstance(check, CertificateCheck):
+            return await self._conditions.check_certificate(self._specs[member], timeout)
         return await self._checker.run_check(member, check, timeout, values=self._specs[member].values, verify=detailed)
 
     async def check_as(self, client: str, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # as above

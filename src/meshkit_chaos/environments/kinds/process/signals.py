@@ -21,6 +21,7 @@ from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.commands import processes as process_lookup_by_marker
 from meshkit_chaos.environments.commands.processes import MarkedProcess, is_exiting, signal_took_effect
+from meshkit_chaos.environments.kinds.process.exits import ExitCodes
 from meshkit_chaos.environments.kinds.process.launcher import LaunchRecords
 from meshkit_chaos.environments.kinds.process.shared_memory import SharedMemoryTracker
 from meshkit_chaos.environments.secrets.resolution import Secrets
@@ -128,7 +129,7 @@ class MemberProcesses:
         self.spawned_at: dict[str, int] = {}
         self.launches, self.shared_memory = LaunchRecords(Path(data)), SharedMemoryTracker(Path(data))
         self._marker, self._data, self._secrets = marker, data, secrets
-        self._scanning = threading.Lock()
+        self._scanning, self._exit_codes = threading.Lock(), ExitCodes()
         self._children: dict[int, subprocess.Popen[bytes]] = {}
         self._known: dict[str, MarkedProcess] = {}
         """The running and the exiting processes, by identity. A scan cannot find the exiting ones."""
@@ -157,6 +158,8 @@ class MemberProcesses:
             found: dict[str, tuple[MarkedProcess, ...]] = {}
             for process in process_lookup_by_marker.find_marked(self._marker):
                 found[process.member] = (*found.get(process.member, ()), process)
+            for member in found.keys() & self.specs.keys() if self.spawned else ():
+                self._exit_codes.follow(found[member][0], self._children)
             live = {process.identity: process for processes in found.values() for process in processes}
             self._known = live | {key: one for key, one in self._known.items() if key not in live and is_exiting(one)}
         return found
@@ -179,6 +182,16 @@ class MemberProcesses:
                     hint="check whether its disk responds",
                 )
             await asyncio.sleep(0.002)
+
+    async def last_exit_code(self, member: str) -> int | None:
+        """Return the exit code of a member's latest main process that ended, if it is known. Raises EnvironmentProblem."""
+        await self.wait_for_exiting(member)
+        for _ in range(_MAX_VISIBILITY_POLLS):  # a daemon's code is known once init has reaped it
+            running = {process.identity for process in await self.of_member(member)}
+            if (code := self._exit_codes.last(member, running=running)) is not None:
+                return code
+            await asyncio.sleep(_VISIBILITY_POLL_S)
+        return None
 
     async def has_exited(self, member: str) -> bool:
         """Return whether a member has no processes left.

@@ -21,7 +21,11 @@ _VERIFY_ERRORS: Final[dict[CertificateVariant, tuple[int, str]]] = {
 
 def handshake_figures(condition: OtherCertificate) -> dict[Figure, float]:
     """Return the measurements that a real TLS handshake would give for a member with this certificate fault."""
-    return {Figure.CERTIFICATE_SERVED: 1.0, Figure.CERTIFICATE_ERROR: float(_VERIFY_ERRORS[condition.what][0])}
+    return {
+        Figure.CERTIFICATE_IN_FILE: 1.0,
+        Figure.CERTIFICATE_SERVED: 1.0,
+        Figure.CERTIFICATE_ERROR: float(_VERIFY_ERRORS[condition.what][0]),
+    }
 
 
 def certificate_failure(check: Check, conditions: Mapping[str, Condition]) -> CheckResult | None:

@@ -46,7 +46,7 @@ from meshkit_chaos.scenario.environment.model import EnvironmentDescription, Sim
 from meshkit_chaos.scenario.environment.settings import certificate_templates, proxy_templates
 from meshkit_chaos.scenario.lint.template_names import address_templates
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
-from meshkit_chaos.slo.probe import ReadyCheck, may_be_load_balanced
+from meshkit_chaos.slo.probe import BuiltInCheck, may_be_load_balanced
 from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.verdict.journal.events import MemberUp, RequestsCounted
 from meshkit_chaos.verdict.journal.executables import SIMULATED
@@ -226,7 +226,7 @@ class SimulatedEnvironment:
         """
         if isinstance(check, CommandCheck):
             return CheckResult(False, "a simulated environment cannot run commands")
-        if isinstance(check, ReadyCheck):
+        if isinstance(check, BuiltInCheck):
             return CheckResult(self.mesh.members[member].available, "simulated")
         if isinstance(check, TcpCheck):
             if check.expect is not None:

@@ -85,6 +85,11 @@ class IncidentWatcher:
         self.stopped_outside: set[str] = set()
         """The containers that got a stop signal from outside the run, and have not started since."""
 
+    def last_exit_code(self, name: str) -> int | None:
+        """Return the code of a container's latest exit that no fault caused. A restart policy erases it from the container."""
+        codes = self._incidents[name].exit_codes
+        return int(codes[-1]) if codes and codes[-1].isdecimal() else None
+
     @contextlib.contextmanager
     def stopping(self, *names: str) -> Iterator[None]:
         """Attribute the stop signals that these containers get during the block to this run."""

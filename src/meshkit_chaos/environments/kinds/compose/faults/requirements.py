@@ -35,7 +35,8 @@ def uses_action(plan: Plan, action: LeverName) -> bool:
 
 def may_stop_through_docker(plan: Plan) -> bool:
     """Return whether a custom action, or a system that fences its members, may stop a container as its owner would."""
-    return uses_action(plan, "named-lever") or any(node.step.may_exit for node in plan.nodes if isinstance(node, InjectNode))
+    steps = (node.step for node in plan.nodes if isinstance(node, InjectNode))
+    return uses_action(plan, "named-lever") or bool(plan.environment.may_exit) or any(step.may_exit for step in steps)
 
 
 def affects_everyone(plan: Plan) -> bool:

@@ -89,6 +89,7 @@ def _describe_lasting_limits(members: Mapping[str, Container], plans: Collection
 
 def _may_exit(plans: Collection[Plan]) -> bool:
     expected = any(node.step.may_exit for plan in plans for node in plan.nodes if isinstance(node, InjectNode))
+    expected = expected or any(plan.environment.may_exit for plan in plans)
     return expected or any(uses_action(plan, "limit-memory") or uses_action(plan, "hit-process") for plan in plans)
 
 

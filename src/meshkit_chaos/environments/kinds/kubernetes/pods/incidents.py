@@ -83,6 +83,11 @@ class PodIncidents:
             self._check_pod(pod, gone=False)
         return any(end.get("containerID") in self._crashes for end in container_exits(status))
 
+    def find_unexpected_exit(self, pod: MemberPod) -> KubeObject | None:
+        """Return the last exit of a member's container, unless the run requested it."""
+        last = next(reversed(container_exits(pod.status)), None)
+        return last if last is not None and last.get("containerID") not in self._own_exits else None
+
     def expect_exit(self, pod: MemberPod) -> None:
         """Record that a fault ends a member's container on purpose."""
         self._own_exits.add(pod.status.get("containerID", ""))

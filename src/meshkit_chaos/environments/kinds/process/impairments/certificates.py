@@ -30,10 +30,12 @@ from meshkit_chaos.environments.kinds.process.impairments.connections import (
 )
 from meshkit_chaos.environments.kinds.process.impairments.files import MemberFolder
 from meshkit_chaos.environments.kinds.process.impairments.handler import MemberContext
+from meshkit_chaos.environments.network.timeouts import MemberTimeout
 from meshkit_chaos.environments.state import ports_of
 from meshkit_chaos.faults import Condition, OtherCertificate
 from meshkit_chaos.faults.conditions import Figure
 from meshkit_chaos.scenario.environment.settings import AUTHORITY, CERT, KEY, PFX, CertificateSettings
+from meshkit_chaos.slo import CheckResult, Duration
 from meshkit_chaos.slo.json_codec import decode, encode
 
 WRONG_NAME: Final = "somebody-else.invalid"
@@ -84,7 +86,7 @@ class CertificateHandler:
             raise EnvironmentProblem(f"the certificate of {member.spec.name} cannot be replaced: {error}") from error
 
     async def measure(self, member: MemberContext) -> Mapping[Figure, float] | None:
-        """Measure whether the member serves the replacement certificate, and how its verification ends.
+        """Measure whether the replacement is in the member's file, whether it is served, and how its verification ends.
 
         Returns None once the member has been seen serving its original certificate again.
         """
@@ -97,12 +99,12 @@ class CertificateHandler:
                 shutil.rmtree(member.notes / _REPLACEMENT_DIR, ignore_errors=True)  # other processes may measure concurrently
                 return None
             return {Figure.CERTIFICATE_SERVED: 0.0 if current is None else 1.0}
+        replacement = read_certificate_files(member.notes / _REPLACEMENT_DIR)[CERT]
+        in_file = {Figure.CERTIFICATE_IN_FILE: float(_read_own_certificate(member) == replacement)}
         if current is None:  # busy, frozen or starting: use the last result
-            return _load_last_measurement(member)
-        figures = {
-            Figure.CERTIFICATE_SERVED: float(
-                current.digest == certificate_digest(read_certificate_files(member.notes / _REPLACEMENT_DIR)[CERT])
-            ),
+            return {**_load_last_measurement(member), **in_file}
+        figures = in_file | {
+            Figure.CERTIFICATE_SERVED: float(current.digest == certificate_digest(replacement)),
             Figure.CERTIFICATE_ERROR: float(current.verify_code),
         }
         write_durably(member.notes / _LAST_MEASUREMENT_FILE, encode(figures))
@@ -111,6 +113,25 @@ class CertificateHandler:
     def end(self, member: MemberContext) -> Sequence[str]:
         del member
         return ()
+
+
+async def check_served_certificate(member: MemberContext, within: Duration) -> CheckResult:
+    """Check that a new handshake returns the certificate in the member's file, as it was before or after the handshake."""
+    before = _read_own_certificate(member)
+    try:
+        async with MemberTimeout(within):
+            served = await _fetch_certificate(member)
+    except TimeoutError:
+        served = None
+    if served is None:
+        return CheckResult(False, "it does not accept TLS handshakes on the port set in `certificates`")
+    if served.digest in {certificate_digest(text) for text in (before, _read_own_certificate(member)) if text}:
+        return CheckResult(True, "it serves the certificate in its file")
+    return CheckResult(False, "it serves another certificate than the one in its file")
+
+
+def _read_own_certificate(member: MemberContext) -> str | None:
+    return MemberFolder(Path(member.spec.folder)).text(_certificate_settings(member).files[CERT])
 
 
 def _certificate_settings(member: MemberContext) -> CertificateSettings:

@@ -22,6 +22,7 @@ from meshkit_chaos.environments.actions.dispatch import ACTION_HANDLERS, MemberA
 from meshkit_chaos.environments.actions.handler import LocalMemberAccess
 from meshkit_chaos.environments.commands.processes import MarkedProcess
 from meshkit_chaos.environments.kinds.process.certificates import with_certificates
+from meshkit_chaos.environments.kinds.process.impairments.certificates import check_served_certificate
 from meshkit_chaos.environments.kinds.process.impairments.handler import MemberContext
 from meshkit_chaos.environments.kinds.process.impairments.registry import CONDITION_HANDLERS
 from meshkit_chaos.environments.kinds.process.impairments.stored_data import StoredDataFaults
@@ -30,6 +31,7 @@ from meshkit_chaos.faults import ConditionName, Impose, Lift, ProcessHit, Readin
 from meshkit_chaos.faults.conditions import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.process.kind import available_conditions, required_setting
+from meshkit_chaos.slo import CheckResult, Duration
 from meshkit_chaos.slo.json_codec import decode, encode
 
 _FOLDER: Final = ".conditions"
@@ -181,6 +183,10 @@ class MemberConditions:
                 layers = layers or [f"{UNRECORDED_LAYER} ({name})"]
                 readings |= {layer: Reading.of(name, figures) for layer in layers}
         return dict(sorted(readings.items()))
+
+    async def check_certificate(self, spec: MemberSpec, within: Duration) -> CheckResult:
+        """Check whether a member serves the certificate that is in its file."""
+        return await check_served_certificate(self._held(spec, "replace-certificate", ()), within)
 
     def end(self, specs: Mapping[str, MemberSpec]) -> tuple[str, ...]:
         """Remove what faults created outside the data directory, such as cgroups, and describe anything that remains."""

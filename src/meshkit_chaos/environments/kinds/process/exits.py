@@ -1,0 +1,58 @@
+"""The exit codes of members' main processes, including daemons that are not our children."""
+
+import contextlib
+import fcntl
+import os
+import struct
+import subprocess
+import weakref
+from collections import defaultdict, deque
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from meshkit_chaos.environments.commands.processes import MarkedProcess, pidfd_open
+
+# From linux/pidfd.h. Linux keeps the wait status of any process in its pidfd since 6.15.
+_PIDFD_GET_INFO: Final = 0xC040FF0B
+_PIDFD_INFO_EXIT: Final = 1 << 3
+_PIDFD_INFO: Final = struct.Struct("Q52xi")
+
+
+class _MainProcess:
+    """A member's main process, of which the exit code can still be read after it has gone."""
+
+    def __init__(self, process: MarkedProcess, child: subprocess.Popen[bytes] | None) -> None:
+        self.identity, self._child, self._pidfd = process.identity, child, -1
+        if child is None:
+            with contextlib.suppress(OSError):
+                self._pidfd = pidfd_open(process.pid)
+                weakref.finalize(self, os.close, self._pidfd)
+
+    def read_status(self) -> int | None:
+        """Return the exit code, the negative number of the fatal signal, or None if neither is known."""
+        if self._child is not None:
+            return self._child.poll()
+        try:
+            mask, status = _PIDFD_INFO.unpack(fcntl.ioctl(self._pidfd, _PIDFD_GET_INFO, _PIDFD_INFO.pack(_PIDFD_INFO_EXIT, 0)))
+        except OSError, ValueError:
+            return None
+        return os.waitstatus_to_exitcode(status) if mask & _PIDFD_INFO_EXIT else None
+
+
+class ExitCodes:
+    """Follows the main process of each member from scan to scan."""
+
+    def __init__(self) -> None:
+        self._newest: defaultdict[str, deque[_MainProcess]] = defaultdict(lambda: deque(maxlen=2))
+
+    def follow(self, process: MarkedProcess, children: Mapping[int, subprocess.Popen[bytes]]) -> None:
+        """Note a member's current main process. ``children`` are the processes that we started, by pid."""
+        newest = self._newest[process.member]
+        if all(known.identity != process.identity for known in newest):
+            newest.append(_MainProcess(process, children.get(process.pid)))
+
+    def last(self, member: str, *, running: Collection[str]) -> int | None:
+        """Return the exit code of a member's newest main process whose identity is not ``running``, as a shell reports it."""
+        ended = next((process for process in reversed(self._newest[member]) if process.identity not in running), None)
+        status = ended.read_status() if ended is not None else None
+        return 128 - status if status is not None and status < 0 else status
