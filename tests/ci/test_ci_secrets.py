@@ -24,13 +24,21 @@ from meshkit_chaos.verdict.journal import events as ev
 pytestmark = pytest.mark.slow
 
 SERVER = """
-import os, sys
+import json, os, sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
 crashed = os.path.exists("running")
 open("running", "w").close()
 print("settings:", *os.environ.values(), *sys.argv, open("app.conf").read().split()[1], flush=True)
+unknown = "planted-" + "fetched"  # as if from a vault, so that only the name beside it marks it
+print(json.dumps({"db": {"password": unknown}}), f"SECRET_KEY_PROD={unknown}", f"\\napi_token: {unknown}")
+print("loaded", *(line.partition("=")[2] for line in open(os.environ["PROJECT"] + "/local.env")), flush=True)
+page = "".join(f'sessions{{token="{unknown}{n}",db="postgres://shop:{unknown}@db",of="{sys.argv[3]}"}} 1\\n' for n in (1, 2))
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
+        if self.path == "/metrics":
+            self.send_response(200)
+            self.end_headers()
+            return self.wfile.write(page.encode())
         body = " ".join([self.path.rpartition("=")[2], *(value.split()[-1] for value in self.headers.values())])
         print("request:", body, flush=True)
         self.send_response(503 if crashed and "work" in self.path else 200)
@@ -55,10 +63,12 @@ command: [PYTHON, -I, -S, "${binary.app}/server.py", "${member.port.http}", --ap
 env:
   API_TOKEN: planted-env
   LICENSE: planted-marked
+  PROJECT: "${environment.dir}"
   CACHE: "redis://:planted-url@cache"
   DATABASE: "postgres://shop:${var.login}@db/shop ${var.db_password}"
 files: {app.conf: "password planted-file"}
 redact: {LICENSE: true}
+metrics: {url: "http://${member.host}:${member.port.http}/metrics"}
 ready: {http: {url: "http://${member.host}:${member.port.http}/", headers: {Authorization: Bearer planted-ready}}}
 """.replace("PYTHON", sys.executable)
 SCENARIOS = """version: 1
@@ -70,10 +80,11 @@ indicators:
         url: "http://ann:planted-probe@${member.host}:${member.port.http}/work?token=planted-query"
         headers: {X-Api-Key: planted-header, X-Auth-Token: "${var.caller}"}
       timeout: 2s
+  two-sessions: {promql: 'count(sessions{token=~".*fetched[12]"})', good: "== 2"}
 scenarios:
   - id: killed
     title: The server works again after a restart
-    steady_state: {for: 500ms, within: 20s, indicators: [serving]}
+    steady_state: {for: 500ms, within: 20s, indicators: [serving, two-sessions]}
     spread: 0s
     steps: [{fault: kill, target: {count: 1}, hold: 200ms}]
     rollback: {within: 1s}
@@ -111,9 +122,10 @@ def project(team, monkeypatch):
     monkeypatch.setenv("FEED", "planted-passed")
     Path("app").mkdir()
     files = {"app/server.py": SERVER, "web.yaml": ENVIRONMENT, "chaos-scenarios.yaml": SCENARIOS}
-    files |= {".gitignore": "/chaos-*/\n.env\n*.key\n", "app/.env": "TOKEN=planted-dotenv", "app/test.key": "listed"}
+    files |= {".gitignore": "/chaos-*/\n*.env\n*.key\n", "app/.env": "TOKEN=planted-dotenv", "app/test.key": "listed"}
     for name, text in files.items():
         Path(name).write_text(text)
+    Path("local.env").write_text("PAYMENTS=planted-ignored\nHOOK=https://chat.example.org/planted-hook\n")
     Path(".env").write_text("TOKEN=planted-linked")
     Path("app/config.ini").symlink_to("../.env")
     return team

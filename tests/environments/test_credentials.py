@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import subprocess
 from pathlib import Path
 from urllib.parse import quote
@@ -10,16 +11,29 @@ import pytest
 from in_process_cli import command
 
 from meshkit_chaos.base.errors import CannotRun
-from meshkit_chaos.base.redaction.credentials import format_command, is_credential_name
+from meshkit_chaos.base.redaction.credentials import format_command
+from meshkit_chaos.base.redaction.names import is_credential
 from meshkit_chaos.base.redaction.redactor import Redactor
 from meshkit_chaos.base.redaction.settings import comparable
+from meshkit_chaos.environments.kinds.compose.project.model import find_service_env_files
 from meshkit_chaos.environments.kinds.kubernetes.manifests import learn_objects
-from meshkit_chaos.environments.secrets.resolution import build_redactor, load_credentials, save_credentials
+from meshkit_chaos.environments.sampling.label_masking import LabelMasker
+from meshkit_chaos.environments.secrets.resolution import (
+    Secrets,
+    build_redactor,
+    keyed_digest,
+    load_credentials,
+    save_credentials,
+)
 from meshkit_chaos.environments.secrets.scan import build_event_redactor, find_leaks
 from meshkit_chaos.environments.templates import with_variables
 from meshkit_chaos.run.rollback.credentials import restore_environment
 from meshkit_chaos.scenario.input_files import load_environment_file
+from meshkit_chaos.slo.promql import evaluate, parse
+from meshkit_chaos.slo.promql.storage import make_labels
 from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round
 
 ENVIRONMENT = """version: 1
 name: shop
@@ -46,12 +60,130 @@ def knowing(**variables):
 
 
 def test_names_of_credentials():
-    """A name marks a credential by its last word, in any spelling."""
+    """A name marks a credential by any of its words, in any spelling, unless it only describes one."""
     credentials = """db_password PGPASSWORD MYSQL_PWD apiToken X-Api-Key AWS_SECRET_ACCESS_KEY SECRET_KEY_BASE REDISCLI_AUTH
         RABBITMQ_DEFAULT_PASS RABBITMQ_ERLANG_COOKIE Authorization --requirepass spring.datasource.password TOKEN_2
-        PGPASS pw db_pw"""
+        PGPASS pw db_pw SECRET_KEY_PROD passwordOfAdmin APIKeyStaging SLACK_WEBHOOK_URL STRIPE_SK SIGNING_KEY_OLD TOKEN_V2"""
     settings = "token_ttl key_count PASSWORD_FILE key PWD OLDPWD bypass author monkey max_tokens secret_name AUTH_MODE"
-    assert [name for name in (credentials + " " + settings).split() if is_credential_name(name)] == credentials.split()
+    assert [name for name in f"{credentials} {settings}".split() if is_credential(name, "x7-made-up")] == credentials.split()
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "expected"),
+    [
+        ("PASSWORD_PROD", "hunter", True),
+        ("PASSWORD_PROD", "123456", True),
+        ("PASSWORD_ATTEMPTS", "3", False),
+        ("TOKEN_LIFETIME", "900s", False),
+        ("AUTH_BACKEND", "ldap", False),
+        ("AUTH_SERVICE", "http://auth-1:8080", False),
+        ("SECRETS_ROOT", "/run/secrets", False),
+    ],
+)
+def test_the_value_shows_whether_a_longer_name_holds_a_setting(name, value, expected):
+    """Settings stay readable, so that the gate sees when one changes."""
+    assert is_credential(name, value) == expected
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"db": {"user": "shop", "password": "<made up>", "port": 5432}}',
+        r'{"SECRET_KEY_PROD":"<a\"b>","n":1}',
+        r'{"msg":"{\"apiToken\":\"<abc>\",\"n\":1}"}',
+        '{"X-Api-Key":["<abc>"]} {"name": "DB_PASSWORD", "value": "<abc>"}',
+        "{'client_secret': b'<abc>', :password => '<abc>'}",
+        "db:\n  password: <correct horse>\n  user: shop\n  token_prod: <abc>\n",
+        "- name: API_TOKEN\n  value: <abc>\n",
+        "private_key: |\n  <line one\n  line two>\nuser: shop",
+        "db: {password: <abc>, user: shop} login with token: <x7-made-up> failed, secret: <abc> user: shop",
+        'level=info token=<abc> db.passwd="<a b>" secret = <a,b;c> user=shop',
+        "GET /?access_token=<abc>&page=2 Config(api_key=<abc>) {User:shop Password:<abc>}",
+        "\x1b[36mtoken\x1b[0m=<abc> \x1b[36msecret=\x1b[0m<abc>",
+        "server --api-key <abc> --port 80 WEBHOOK_URL=<https://chat.example.org/T1/x7>",
+        'cut short: "password": "<abc>',
+        "fencing_token=17 token_count=5 key=user:17 auth:8080/login pass=3 use_token: false",
+        'invalid token: signature has expired; auth: connection refused; "password": null, "credentials": {"user": "a"}',
+    ],
+)
+def test_a_value_beside_its_name_is_masked(text):
+    """Exactly the parts in angle brackets are masked, and masking again changes nothing."""
+    masked = Redactor().text(re.sub(r"<([^>]*)>", r"\1", text))
+    assert masked == Redactor().text(masked) == re.sub(r"<[^>]*>", "[secret]", text)
+
+
+def test_masked_json_stays_valid_and_redact_overrides_names():
+    """A masked number becomes a string."""
+    redactor = Redactor(names={"pin": True, "page_token": False})
+    masked = redactor.text(json.dumps({"password": 1234, "pin": 1234, "page_token": "abc"}))
+    assert json.loads(masked) == {"password": "[secret]", "pin": "[secret]", "page_token": "abc"}
+
+
+@pytest.mark.timeout(60)
+@pytest.mark.parametrize(
+    "piece", ["token=", 'token="', "key_a=/a", "a", "token:", "password: |\n ", "--token ", "token=[secret "]
+)
+def test_masking_takes_linear_time(piece):
+    """Quadratic work on this line would take hours."""
+    assert Redactor().text(piece * (200_000 // len(piece)) + "\n\npassword=abc").endswith("\npassword=[secret]")
+
+
+def test_values_of_ignored_env_files_are_masked(tmp_path, environment):
+    """Tracked files, plain values under harmless names and exempted names stay readable."""
+    subprocess.run(["git", "init", "-q", tmp_path], check=True)
+    (tmp_path / ".gitignore").write_text(".env\nprivate/\n")
+    (tmp_path / "private").mkdir()
+    plain = "MODE=production\nLIMIT=1000000\nDB=db.example.org:5432\nDB_HOST=db-primary\npartition_key=a1-b2-c3\n"
+    (tmp_path / ".env").write_text(f'{plain}export STRIPE="made-up-1" # comment\nADMIN_PASSWORD=madeup\n')
+    (tmp_path / "private/prod.env").write_text("HOOK=https://chat.example.org/made-up-2\n")
+    (tmp_path / "defaults.env").write_text("RELEASE=public-1\n")
+    redactor = Secrets.from_description(environment).redactor
+    assert "made" not in redactor.text("made-up-1 madeup https://chat.example.org/made-up-2")
+    kept = "production 1000000 db.example.org:5432 db-primary a1-b2-c3 public-1"
+    assert redactor.text(kept) == kept
+
+
+def test_the_env_files_of_services_are_found_under_any_name(tmp_path):
+    """Every form of `env_file` counts, also behind an anchor."""
+    text = "x-base: &base {env_file: one}\nservices: {a: {<<: *base}, b: {ports: !reset [], env_file: [two, {path: three}]}}"
+    (tmp_path / "compose.yaml").write_text(text)
+    assert [file.name for file in find_service_env_files(tmp_path / "compose.yaml")] == ["one", "two", "three"]
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "count(sum by (token) (m))",
+        'sum(m{token="x1-public"})',
+        'sum(m{token=~"made-up-[12]"})',
+        'sum(m{token!~".*2", url=~"postgres://shop:m.*"})',
+        'sum(m{token!=""})',
+        "sum(m * on (token) group_left other)",
+        'sum(m{fencing_token="17"}) + count(count by (key) (m))',
+        'count(count by (host) (label_replace(m, "host", "$1", "url", ".*@(.*)")))',
+    ],
+)
+def test_masked_labels_change_no_result(query):
+    """A query has the same value on masked series, which hold no credential."""
+    tokens = ("made-up-1", "made-up-2", "made-up-3", "[secret #1]", "x1-public")
+    labels = (
+        {"token": token, "url": f"postgres://shop:made-up-{n}@db{n % 2}", "fencing_token": f"{17 + n}", "key": f"k{n}"}
+        for n, token in enumerate(tokens)
+    )
+    samples = [(make_labels("m", one), 2.0**n) for n, one in enumerate(labels)]
+    samples.append((make_labels("other", {"token": "made-up-2"}), 3.0))
+    plain, masked = Recorder(), Recorder(LabelMasker(Redactor(), [parse(query)]).labels)
+    for recorder in (plain, masked):
+        recorder.add(Round(source="scrape", tick=1, start=1, end=1), {"a": samples})
+    assert "made-up" not in str(masked.samples())
+    assert evaluate(parse(query), masked, 1) == evaluate(parse(query), plain, 1)
+
+
+def test_a_keyed_digest_tells_texts_apart_only_within_its_environment(tmp_path):
+    """Without the key in the state directory, nobody can try passwords against it."""
+    asked = (("a", "one"), ("a", "one"), ("a", "two"), ("b", "one"))
+    digests = [keyed_digest(tmp_path / folder, text) for folder, text in asked]
+    assert (digests[0] == digests[1], len(set(digests))) == (True, 3)
 
 
 @pytest.mark.parametrize(

@@ -206,13 +206,20 @@ def test_secret_in_an_action_command_line_is_redacted(corner: SecretSandbox, tmp
     assert "${secret.TOKEN}" in (tmp_path / "state" / "environments" / "staging-mesh" / "environment.json").read_text()
 
 
+def test_secret_in_a_label_is_masked(corner: SecretSandbox, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The run passes, and its samples do not hold the value."""
+    corner.environment(lambda text: text.replace("env: {MESH", "env: {LABELS: '{of=\"${secret.TOKEN}\"}', MESH"))
+    monkeypatch.setenv("SOME_TOKEN", "k3y/of+the")
+    assert (corner.run(), corner.leaks()) == (0, []), corner.said
+
+
 def test_trap_19_secret_in_the_record_makes_the_run_invalid(
     corner: SecretSandbox, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
-    """A secret that a member exports as a label is reported by file and name, never by value, and the run is invalid."""
-    labels = "LABELS: '{token=\"${secret.TOKEN}\"}'"
+    """A secret in a label's name is reported by file and name, never by value, and the run is invalid."""
+    labels = "LABELS: '{${secret.TOKEN}=\"1\"}'"
     corner.environment(lambda text: text.replace("env: {MESH", f"env: {{{labels}, MESH"))
-    token = "plain-but-secret"
+    token = "plain_but_secret"
     monkeypatch.setenv("SOME_TOKEN", token)
     assert corner.run() == 2, corner.said
     leaked = [event for _, event in corner.record.of(ev.SecretLeaked)]

@@ -1,4 +1,4 @@
-"""The names and positions that mark a value as a credential, and the masks that replace such values."""
+"""The positions that mark a value as a credential, and the masks that replace such values."""
 
 import fnmatch
 import re
@@ -10,15 +10,13 @@ MASK: Final = re.compile(r"\[secret(?: [^\]\s]+)?\]")
 REFERENCE: Final = re.compile(r"\$\{[a-z]+\.[\w.-]+\}")
 """A template such as ``${var.NAME}``, which names a value without containing it."""
 
-_CREDENTIAL_NAME: Final = re.compile(
-    r"(password|passwd|passphrase|secret|token|credentials?|authorization|apikey|masterauth|(?<!by)pass"
-    r"|(^|_)(pw|auth|cookie)|_pwd|_key|_key_base)[_\d]*$"
-)
+_ENV_FILES: Final = (".env", ".env.*", "*.env", ".envrc")
 _CREDENTIAL_FILES: Final = (
-    *(".env", ".env.*", "*.env", ".envrc", ".netrc", ".npmrc", ".pypirc", ".pgpass", ".git-credentials"),
+    *_ENV_FILES,
+    *(".netrc", ".npmrc", ".pypirc", ".pgpass", ".git-credentials"),
     *("credentials", "credentials.json", "id_rsa", "id_ecdsa", "id_ed25519", "*.key", "*key.pem", "*.p12", "*.pfx"),
 )
-_SWITCHES: Final = frozenset({"", "true", "false", "yes", "no", "on", "off", "none", "0", "1", "enabled", "disabled"})
+_SWITCHES: Final = frozenset({"", "true", "false", "yes", "no", "on", "off", "none", "null", "0", "1", "enabled", "disabled"})
 
 _PORT: Final = r"(?:\d+|\$\{[^}]*\})[/?,]"
 OUTPUT_POSITIONS: Final = (
@@ -32,6 +30,8 @@ OUTPUT_POSITIONS: Final = (
     re.compile(r"(?i)oracle:\w+:\w+/(?P<value>[^\s@]{1,256})(?=@)"),
 )
 """The positions of credentials in any text: a URL's password or token, an authorization header, and a connection string."""
+_POSITION_SIGNS: Final = ("@", "-u ", "-u=", "--user", "authorization", "password=", "pwd=", "sig=")
+"""Every match of ``OUTPUT_POSITIONS`` has one of these."""
 
 SETTING_POSITIONS: Final = tuple(
     re.compile(rf"{start}(?:\"(?P<double>(?:[^\"\\\n]|\\.)*)\"|'(?P<single>[^'\n]*)'|(?P<value>{unquoted}))", re.MULTILINE)
@@ -44,10 +44,8 @@ SETTING_POSITIONS: Final = tuple(
 """The ways in which commands, URLs and files give a name a value: ``name=value``, ``--name value`` and ``name value``."""
 
 
-def is_credential_name(name: str) -> bool:
-    """Return whether the name of a variable, header or option ends in a word for a credential, in any spelling."""
-    words = re.sub(r"(?<=[a-z])(?=[A-Z])|[.-]", "_", name).strip("_")
-    return _CREDENTIAL_NAME.search(words.lower()) is not None
+def is_env_file(name: str) -> bool:
+    return any(fnmatch.fnmatchcase(name, pattern) for pattern in _ENV_FILES)
 
 
 def is_credential_file(name: str) -> bool:
@@ -73,6 +71,9 @@ def replace_group(found: re.Match[str], replace: Callable[[str], str]) -> str:
 
 def mask_positions(text: str, replace: Callable[[str], str] = lambda value: mask() if is_literal(value) else value) -> str:
     """Mask the passwords in URLs, authorization headers and connection strings, whatever their length."""
+    lowered = text.lower()
+    if not any(sign in lowered for sign in _POSITION_SIGNS):  # substring searches are much faster than the patterns
+        return text
     for pattern in OUTPUT_POSITIONS:
         text = pattern.sub(lambda found: replace_group(found, replace), text)
     return text

@@ -6,6 +6,8 @@ from typing import Final
 
 from meshkit_chaos.base.redaction.credentials import MASK, REFERENCE, is_literal, mask, mask_positions
 from meshkit_chaos.base.redaction.encodings import MIN_SECRET_LENGTH, secret_forms
+from meshkit_chaos.base.redaction.named_values import mask_named_values
+from meshkit_chaos.base.redaction.names import is_number, is_password_name, is_plain
 from meshkit_chaos.base.redaction.settings import CredentialFinder
 
 _NUMBER_START: Final = re.compile(rb'(?:":|[\[,])\s*[-0-9.]{0,40}\Z')
@@ -117,6 +119,13 @@ class Redactor:
             self.learn({"body": value})
             self.add({value.strip(): name})
 
+    def learn_private(self, variables: Mapping[str, str]) -> None:
+        """Add the values of a file that is kept out of git, except plain words, numbers and host names under harmless names."""
+        self.learn({"env": dict(variables)})
+        for name, value in variables.items():
+            if not is_plain(value, name):
+                self.learn_secret(name, value)
+
     def learn(self, settings: object) -> None:
         """Add the credentials in nested structs or plain data, such as an environment, or ``{"env": variables}``."""
         known = None
@@ -138,12 +147,22 @@ class Redactor:
 
     def text(self, text: str) -> str:
         """Return free text, such as a log or a message, without secrets or credentials."""
-        return mask_positions(self._replace_credentials(self.declared.text(text)))
+        return self._mask_output(self.declared.text(text))
 
     def data(self, data: bytes) -> bytes:
         """Return free text in UTF-8 without secrets or credentials. Other bytes are kept."""
         text = self.declared.data(data).decode(errors="surrogateescape")
-        return mask_positions(self._replace_credentials(text)).encode(errors="surrogateescape")
+        return self._mask_output(text).encode(errors="surrogateescape")
+
+    def label(self, name: str, value: str) -> str:
+        """Return the value of a metric label without secrets or credentials."""
+        is_counter = is_number(value) and not is_password_name(name) and name not in self._names
+        if self._finder.is_credential(name, value) and is_literal(value) and not is_counter:
+            return mask()
+        return self.declared.text(value) if self._names.get(name) is False else self.text(value)
+
+    def _mask_output(self, text: str) -> str:
+        return mask_positions(mask_named_values(self._replace_credentials(text), self._names))
 
     def _replacements(self) -> dict[str, str]:
         """Return the mask for each form of each credential that can be distinguished from ordinary text."""

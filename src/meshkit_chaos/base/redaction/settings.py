@@ -17,12 +17,12 @@ from msgspec import Struct, structs
 from meshkit_chaos.base.redaction.credentials import (
     MASK,
     SETTING_POSITIONS,
-    is_credential_name,
     is_literal,
     mask,
     mask_positions,
     replace_group,
 )
+from meshkit_chaos.base.redaction.names import is_credential
 
 _VARIABLE_FIELDS: Final = frozenset({"env", "vars", "variables", "headers"})
 _COMMAND_FIELDS: Final = frozenset({"command", "argv", "build", "do", "undo", "identity", "binary", "configuration"})
@@ -44,8 +44,8 @@ class CredentialFinder:
         self.found: dict[str, str] = {}
         self.variables: set[str] = set()
 
-    def is_credential(self, name: str) -> bool:
-        return self._names.get(name, self._names.get(name.lstrip("-"), is_credential_name(name)))
+    def is_credential(self, name: str, value: str) -> bool:
+        return self._names.get(name, self._names.get(name.lstrip("-"), is_credential(name, value)))
 
     def settings[T](self, value: T, field: str = "") -> T:
         """Return nested structs or plain data with their credentials masked."""
@@ -71,7 +71,7 @@ class CredentialFinder:
 
     def variable(self, name: str, value: str) -> str:
         """Return the value of a variable or header with its credentials masked."""
-        if (name in self.variables and name not in self._names) or self.is_credential(name):
+        if (name in self.variables and name not in self._names) or self.is_credential(name, value):
             value = self._take(value, name)
         return value if self._names.get(name) is False else self.text(value)
 
@@ -79,7 +79,7 @@ class CredentialFinder:
         """Yield the words of a command with their credentials masked. The program is kept."""
         yield from words[:1]
         for before, word in pairwise(words):
-            is_value = re.fullmatch(r"--?[\w.-]+", before) and not word.startswith("-") and self.is_credential(before)
+            is_value = re.fullmatch(r"--?[\w.-]+", before) and not word.startswith("-") and self.is_credential(before, word)
             if before in {"--user", "-u"} and ":" in word:
                 user, _, password = word.partition(":")
                 yield f"{user}:{self._take(password)}"
@@ -92,8 +92,8 @@ class CredentialFinder:
 
     def _mask_named(self, text: str, depth: int) -> str:
         def replace(found: re.Match[str]) -> str:
-            name = found["name"]
-            if self.is_credential(name) and found[found.lastgroup or 0].lower() not in {"basic", "bearer", "token"}:
+            name, given = found["name"], found[found.lastgroup or 0]
+            if self.is_credential(name, given) and given.lower() not in {"basic", "bearer", "token"}:
                 return replace_group(found, lambda value: self._take(value, name.lstrip("-")))
             return replace_group(found, lambda value: self._mask_named(value, depth - 1))  # such as --url=/path?token=…
 

@@ -14,6 +14,8 @@ from typing import Final
 import httpx2
 
 from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.base.redaction.redactor import Redactor
+from meshkit_chaos.environments.sampling.label_masking import LabelMasker
 from meshkit_chaos.environments.sampling.machine_load import MachineSampler, MachineSource
 from meshkit_chaos.environments.sampling.overlapping_pods import HasOverlappingPods
 from meshkit_chaos.environments.sampling.prober import Prober, RunCheck
@@ -80,11 +82,13 @@ class Sampler:
         check_for: Callable[[Probe], RunCheck] | None = None,
         measure_workload: Callable[[Probe], Awaitable[CheckResult]] | None = None,
         overlaps: HasOverlappingPods | None = None,
+        redactor: Redactor | None = None,
     ) -> None:
-        self.recorder, self._overlaps = Recorder(), overlaps
         self._clock, self._client, self._targets, self._tls = clock, client, targets, tls
         self._every, self._timeout = every, min(timeout, every)
         self._queries = {text: parse(text) for text in dict.fromkeys(indicator.query for indicator in indicators)}
+        self._masker = LabelMasker(redactor or Redactor(), self._queries.values())
+        self.recorder, self._overlaps = Recorder(self._masker.labels), overlaps
         probes = unique_probes(indicators)
 
         def runner_for(probe: Probe) -> RunCheck:
@@ -206,6 +210,7 @@ class Sampler:
         )
 
     def _on_round(self, round_: Round, samples: MemberSamples) -> None:
+        round_ = self._masker.round(round_)
         self.recorder.add(round_, samples)
         if round_.source == SCRAPE:
             self._scrapes += 1
@@ -223,6 +228,7 @@ class Sampler:
 
     def _on_timed_round(self, round_: Round, samples: Mapping[str, TimedSamples]) -> None:
         """Record a scrape round from an external server, whose samples have their own timestamps, and notify subscribers."""
+        round_ = self._masker.round(round_)
         self.recorder.add_timed(round_, samples)
         for listener in self._round_listeners:
             listener(round_)

@@ -5,6 +5,7 @@ ordinary text are rejected. No ``repr`` contains a value.
 """
 
 import contextlib
+import hmac
 import os
 import re
 from collections.abc import Iterable, Mapping
@@ -20,6 +21,7 @@ from meshkit_chaos.base.files import make_folders, write_durably
 from meshkit_chaos.base.redaction.encodings import MIN_SECRET_LENGTH
 from meshkit_chaos.base.redaction.redactor import Redactor
 from meshkit_chaos.base.secret_variables import read_secret_variable
+from meshkit_chaos.environments.secrets.env_files import learn_ignored_env_files
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription, SecretSource
 from meshkit_chaos.scenario.model import Scenario
 
@@ -48,6 +50,21 @@ def load_credentials(folder: Path, redactor: Redactor) -> None:
     with contextlib.suppress(OSError, ValueError, msgspec.MsgspecError):
         credentials, names = msgspec.json.decode((folder / _FILE).read_bytes(), type=tuple[dict[bytes, str], list[str]])
         redactor.add({value.decode(errors="surrogatepass"): name for value, name in credentials.items()}, public_names=names)
+
+
+def keyed_digest(folder: Path, text: str) -> str:
+    """Return a digest that allows no guessing of the text, because its key stays in the environment's state directory.
+
+    Raises EnvironmentProblem.
+    """
+    file = folder / "digest-key"
+    try:
+        if not file.exists():
+            make_folders(folder, mode=0o700)
+            write_durably(file, os.urandom(32))
+        return hmac.new(file.read_bytes(), text.encode(errors="surrogatepass"), "sha256").hexdigest()[:12]
+    except OSError as error:
+        raise EnvironmentProblem(f"cannot use {file}: {error.strerror}") from error
 
 
 _MAX_FILE_BYTES: Final = 64 * 1024
@@ -106,7 +123,11 @@ class Secrets:
 
     @cached_property
     def redactor(self) -> Redactor:
-        return Redactor(self._values) if self._description is None else build_redactor(self._description, self._values)
+        if self._description is None:
+            return Redactor(self._values)
+        redactor = build_redactor(self._description, self._values)
+        learn_ignored_env_files(redactor, Path(self._description.path).parent)
+        return redactor
 
 
 def build_redactor(description: EnvironmentDescription, declared: Mapping[str, str] | None = None) -> Redactor:

@@ -20,7 +20,7 @@ from meshkit_chaos.base.clock import Clock
 from meshkit_chaos.base.errors import CannotRun, ChaosError, EnvironmentProblem, UsageError
 from meshkit_chaos.base.escaping import one_line
 from meshkit_chaos.base.files import make_folders, sync_folder, write_durably
-from meshkit_chaos.base.redaction.credentials import is_credential_name
+from meshkit_chaos.base.redaction.names import is_credential_name
 from meshkit_chaos.environments.binaries.build import BuildContext, build
 from meshkit_chaos.environments.binaries.directories import copy_content, find_ignored_paths, is_skipped, list_build
 from meshkit_chaos.environments.binaries.verification import host_platform

@@ -177,6 +177,7 @@ def build_sampler(
     *,
     machine: MachineSource | None = None,
     workloads: WorkloadRunner | None = None,
+    redactor: Redactor | None = None,
 ) -> Sampler:
     """Build the sampler that measures the plan's indicators in the environment."""
     metrics = plan.environment.metrics
@@ -196,6 +197,7 @@ def build_sampler(
         machine=machine,
         measure_workload=workloads.measure if workloads else None,
         overlaps=environment if isinstance(environment, HasOverlappingPods) else None,
+        redactor=redactor,
     )
 
 
@@ -218,7 +220,9 @@ def build_run_setup(
         environment_class=compute_environment_class(plan.environment),
         subject=run.subject,
         repeat=run.repeat,
-        make_sampler=lambda: build_sampler(plan, environment, clock, annotator, machine=machine, workloads=workloads),
+        make_sampler=lambda: build_sampler(
+            plan, environment, clock, annotator, machine=machine, workloads=workloads, redactor=target_fields.get("redactor")
+        ),
         workloads=workloads,
         readers=(annotator.read,) if annotator is not None else (),
         watched=load_driver(plan.environment).watched,

@@ -4,6 +4,7 @@ The tree encodes precedence, so it has no parentheses. ``@``, native histograms 
 type, so they cannot reach the evaluator.
 """
 
+import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Literal, assert_never
@@ -20,6 +21,9 @@ COMPARISONS = frozenset({"==", "!=", "<", "<=", ">", ">="})
 SET_OPERATORS = frozenset({"and", "or", "unless"})
 ARITHMETIC = frozenset({"+", "-", "*", "/", "%", "^"})
 
+LABEL_MASK_START = "[secret #"
+"""The start of the mask that replaces a credential in a recorded label."""
+
 
 @dataclass(frozen=True, slots=True)
 class Matcher:
@@ -33,7 +37,13 @@ class Matcher:
     def matches(self, value: str) -> bool:
         if self.pattern is None:
             return (value == self.value) == (self.op == "=")
-        return self.pattern.matches(value) == (self.op == "=~")
+        is_match = self.tag in value if LABEL_MASK_START in value else self.pattern.matches(value)
+        return is_match == (self.op == "=~")
+
+    @property
+    def tag(self) -> str:
+        """The text by which a masked label records that its real value matches this regular expression."""
+        return f"~{zlib.crc32(self.value.encode(errors='surrogatepass')):08x}"
 
     def __str__(self) -> str:
         """Format the label matcher as PromQL, such as ``job="etcd"``."""

@@ -6,7 +6,7 @@ does not advance is rejected. The module uses no clock and no I/O.
 """
 
 from array import array
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from meshkit_chaos.slo.promql.storage import STALE, Labels, Series, label
@@ -106,9 +106,13 @@ class RecorderView:
 
 
 class Recorder:
-    """An append-only, in-memory store of a run's metric samples, and of the scrape and probe rounds that took them."""
+    """An append-only, in-memory store of a run's metric samples, and of the scrape and probe rounds that took them.
 
-    def __init__(self) -> None:
+    ``mask`` removes the credentials from the labels of a new series. It must keep different labels different.
+    """
+
+    def __init__(self, mask: Callable[[Labels], Labels] = tuple) -> None:
+        self._mask = mask
         self._series: dict[Labels, GrowingSeries] = {}
         self._by_name: dict[str, list[GrowingSeries]] = {}
         self._rounds: dict[str, list[Round]] = {}
@@ -176,7 +180,7 @@ class Recorder:
     def _get_or_create_series(self, labels: Labels) -> GrowingSeries:
         series = self._series.get(labels)
         if series is None:
-            series = self._series[labels] = GrowingSeries(labels)
+            series = self._series[labels] = GrowingSeries(self._mask(labels))
             self._by_name.setdefault(label(labels, "__name__"), []).append(series)
             self._view = None
         return series

@@ -26,7 +26,7 @@ from meshkit_chaos.environments.members.checks import command_result, role_holde
 from meshkit_chaos.environments.network.http_clients import member_client
 from meshkit_chaos.environments.network.vantage_point import HOST_LOCATION
 from meshkit_chaos.environments.protocol import WorkloadClient
-from meshkit_chaos.environments.secrets.resolution import Secrets, with_absolute_paths
+from meshkit_chaos.environments.secrets.resolution import Secrets, keyed_digest, with_absolute_paths
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, save_state
 from meshkit_chaos.environments.templates import render, with_variables
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
@@ -415,7 +415,9 @@ class AttachedEnvironment:
             raise EnvironmentProblem(
                 f"cannot determine the {what} of {spec.name}: {argv[0]!r} exited with code {result.status}; {result.tail}"
             )
-        return self.secrets.redactor.text(result.first_line)
+        masked = self.secrets.redactor.text(result.first_line)
+        # Two lines must not become equal by masking, or a changed member would count as restored.
+        return masked if masked == result.first_line else f"{masked} {keyed_digest(self._folder, result.first_line)}"
 
     async def _run_observation(self, spec: MemberSpec, argv: tuple[str, ...], question: str) -> CommandResult:
         """Run a user-configured command that reports part of a member's state. ``question`` describes it in errors."""

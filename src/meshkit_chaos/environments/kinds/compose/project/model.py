@@ -1,13 +1,18 @@
 """Reads values from a project as ``compose config`` prints it, including the places that can hold credentials."""
 
+import contextlib
 import json
+import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+import yaml
+
 from meshkit_chaos.base.redaction.redactor import Redactor
 from meshkit_chaos.environments.kinds.compose.engine.containers import Container
+from meshkit_chaos.environments.secrets.env_files import read_small_file
 from meshkit_chaos.slo import Duration
 
 ComposeModel = dict[str, Any]
@@ -32,17 +37,22 @@ def replica_count(service: ComposeModel) -> int:
     return int(service.get("scale", (service.get("deploy") or {}).get("replicas", 1)))
 
 
-_MAX_FILE_BYTES: Final = 64 * 1024
-_ASSIGNMENT: Final = re.compile(
-    r"""^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*[=:][ \t]*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|(.*?)(?:[ \t]+#.*)?[ \t\r]*$)""",
-    re.MULTILINE,
-)
+def find_service_env_files(compose_file: Path) -> Iterator[Path]:
+    """Yield the files that a Compose file names under ``env_file``, which ``compose config`` does not print."""
+    with contextlib.suppress(yaml.YAMLError):  # Compose reports that
+        pending, seen = list(yaml.compose_all(read_small_file(compose_file), yaml.BaseLoader)), set()
+        for node in pending:  # the list grows during iteration
+            if isinstance(node, yaml.MappingNode) and node not in seen:
+                seen.add(node)
+                pending += (value for _, value in node.value)
+                for listed in (value for key, value in node.value if key.value == "env_file"):
+                    yield from (compose_file.parent / path for path in _env_file_paths(listed))
 
 
-def learn_env_files(redactor: Redactor, files: Iterable[Path]) -> None:
-    """Add to a redactor the variables that Compose interpolates, which a service may get under any name."""
-    for file in files:
-        redactor.learn({"env": {name: "".join(value) for name, *value in _ASSIGNMENT.findall(_read_text(file))}})
+def _env_file_paths(node: yaml.Node) -> Iterator[str]:
+    for entry in node.value if isinstance(node, yaml.SequenceNode) else (node,):
+        paths = [value for key, value in entry.value if key.value == "path"] if isinstance(entry, yaml.MappingNode) else [entry]
+        yield from (os.path.expanduser(path.value) for path in paths if isinstance(path, yaml.ScalarNode))  # noqa: PTH111  # never raises
 
 
 def learn_project(redactor: Redactor, model: ComposeModel, variables: Mapping[str, str]) -> None:
@@ -55,7 +65,7 @@ def learn_project(redactor: Redactor, model: ComposeModel, variables: Mapping[st
         commands = (service.get("entrypoint"), service.get("command"), (service.get("healthcheck") or {}).get("test"))
         redactor.learn([{"command": ["", *command]} for command in commands if command])
     for name, secret in (model.get("secrets") or {}).items():
-        value = _read_text(Path(secret["file"])) if "file" in secret else variables.get(secret.get("environment", ""), "")
+        value = read_small_file(Path(secret["file"])) if "file" in secret else variables.get(secret.get("environment", ""), "")
         redactor.learn_secret(name, value)
 
 
@@ -66,11 +76,3 @@ def learn_container(redactor: Redactor, container: Container) -> None:
     variables = dict(entry.partition("=")[::2] for entry in config.get("Env") or ())
     redactor.learn({"variables": config.get("Labels")})
     redactor.learn({"env": variables, "command": ["", *(container.facts.get("Args") or ())]})
-
-
-def _read_text(path: Path) -> str:
-    """Return the text of a small regular file, or "". Compose itself reports a file that it needs and cannot read."""
-    try:
-        return path.read_text(encoding="utf-8-sig") if path.is_file() and path.stat().st_size <= _MAX_FILE_BYTES else ""
-    except OSError, UnicodeDecodeError:
-        return ""

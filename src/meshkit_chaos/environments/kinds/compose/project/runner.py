@@ -18,9 +18,10 @@ from meshkit_chaos.environments.commands.processes import MARKER_VARIABLE
 from meshkit_chaos.environments.commands.tools import capture_output
 from meshkit_chaos.environments.kinds.compose.engine.client import DockerEngine, build_docker_env, find_compose
 from meshkit_chaos.environments.kinds.compose.project.images import with_named_images
-from meshkit_chaos.environments.kinds.compose.project.model import ComposeModel, learn_env_files, learn_project
+from meshkit_chaos.environments.kinds.compose.project.model import ComposeModel, find_service_env_files, learn_project
 from meshkit_chaos.environments.kinds.compose.state import project_name_for_marker, saved_engine_variables
 from meshkit_chaos.environments.kinds.compose.survey.socket_users import find_socket_users
+from meshkit_chaos.environments.secrets.env_files import learn_env_file
 from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.environments.state import EnvironmentState
 from meshkit_chaos.environments.templates import render
@@ -73,6 +74,10 @@ class ComposeProject:
 
     async def read_files(self) -> ComposeModel:
         """Return the user's Compose files merged by Compose, with ``extends``, ``include``, profiles and variables resolved."""
+        env_files = [self._folder / file for file in self._settings.env_files] or [self._directory / ".env"]
+        env_files += (found for file in self._settings.files for found in find_service_env_files(self._folder / file))
+        for file in dict.fromkeys(env_files):  # a service may get their values under any name
+            learn_env_file(self.redactor, file)
         try:
             return await self._read_files_as(None)
         except EnvironmentProblem as error:
@@ -176,7 +181,6 @@ class ComposeProject:
                 env.setdefault("COMPOSE_PARALLEL_LIMIT", "1")
             self._program = self._program or await find_compose(env)
             argv = (*self._program, "--ansi=never", *(f"--env-file={file}" for file in files), *options, *command)
-            learn_env_files(self.redactor, files or [self._directory / ".env"])
             hint = _UP_HINT if command[0] == "up" else ""
             try:
                 return await capture_output(
