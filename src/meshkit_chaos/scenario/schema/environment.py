@@ -256,8 +256,8 @@ class EnvironmentText(StrictModel):
         examples=[{"TOKEN": {"env": "MESH_TOKEN"}}],
     )
     redact: dict[Line, bool] | None = optional_key(
-        "Names of variables, headers and options: `true` redacts the value as a credential, and `false` exempts a name that "
-        "only looks like one.",
+        "Names of variables, headers, options, labels and logged fields: `true` redacts the value as a credential, and `false` "
+        "exempts a name that only looks like one.",
         examples=[{"LICENSE": True, "partition_key": False}],
     )
     joined: dict[Identifier, JoinedText] | None = optional_key(
