@@ -16,3 +16,7 @@ tests:
   - {scenario: leader-expired, world: {leader back after: 7s}, expect: {verdict: fail, objective: converge-writes}}
   - {scenario: follower-expired, world: {probes fail: {from: 1s, for: 3s}}, expect: {verdict: fail, objective: stay-writes}}
   - {scenario: rotated-unnoticed, world: {probes fail: {from: 1s, for: 3s}}, expect: {verdict: fail, objective: stay-every-member}}
+  - name: the old certificate is still served
+    scenario: rotated-unnoticed
+    world: {probes fail: {from: 0s, for: 4s, probes: [reloaded]}}
+    expect: {verdict: fail, objective: stay-reloaded}

@@ -7,3 +7,7 @@ tests:
   - {scenario: rotated-by-a-signal, world: {}, expect: pass}
   - {scenario: rotated-by-a-signal, world: {probes fail: {from: 1s, for: 3s}}, expect: {verdict: fail, objective: stay-healthy}}
   - {scenario: expired-unnoticed, world: {}, expect: {verdict: fail, objective: stay-healthy}}
+  - name: the old certificate is still served
+    scenario: rotated-by-a-signal
+    world: {probes fail: {from: 0s, for: 4s, probes: [reloaded]}}
+    expect: {verdict: fail, objective: stay-reloaded}

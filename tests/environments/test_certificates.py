@@ -17,6 +17,9 @@ from meshkit_chaos.base.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, ParameterValue
+from meshkit_chaos.faults.conditions import NEVER_SERVED
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.probe import CertificateCheck
 
 KINDS = ("certificate-expired", "certificate-rotated", "wrong-name", "authority-replaced")
 SERVER = Path(__file__).with_name("tls_member.py")
@@ -98,7 +101,7 @@ def find_check(name: str) -> kit.Check:
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_handshake_confirms_injection_and_revert(spoken: Callable[..., kit.Case], kind: str) -> None:
-    """The effect is verified from the certificate that a member serves, not from the files in its directory."""
+    """The effect is verified from the member's file, and the impact from the certificate that it serves."""
     kit.hold(find_check("it is seen to bite"), spoken(kind=kind))
 
 
@@ -153,15 +156,20 @@ def test_pkcs12_file_follows_the_pem_files(spoken: Callable[..., kit.Case], kind
     run_with_case(case, look)
 
 
-def test_member_that_does_not_reload_certificate_is_reported(spoken: Callable[..., kit.Case]) -> None:
-    """If a member reads its certificate only at startup, the fault has no effect and the message suggests a restart."""
-    case = spoken("once", kind="certificate-expired")
+@pytest.mark.parametrize(("reads", "kind"), [("once", "certificate-expired"), ("always", "certificate-rotated")])
+def test_the_probe_shows_whether_a_member_reloads_its_certificate(spoken, reads, kind):
+    """The fault takes effect with the file. An untrusted certificate that is never served has no impact."""
+    case = spoken(reads, kind=kind)
 
     async def look(environment: Environment, aim: Aim) -> None:
-        missing = await inject(environment, case, aim)
-        assert missing is not None
-        assert "still return the old certificate" in missing
-        assert "restart: true" in missing
+        member, timeout, before = aim.targets[0], Duration.parse("20s"), await environment.observe()
+        assert (await environment.check(member, CertificateCheck(), timeout)).ok
+        assert await inject(environment, case, aim) is None
+        assert (await environment.check(member, CertificateCheck(), timeout)).ok == (reads == "always")
+        if kind == "certificate-expired":
+            missing = case.fault.toll(aim, member, before, await environment.observe())
+            assert missing.startswith(NEVER_SERVED)
+            assert "restart: true" in missing
 
     run_with_case(case, look)
 

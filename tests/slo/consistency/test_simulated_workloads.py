@@ -1303,3 +1303,29 @@ def test_an_unfinished_final_read_is_the_reason_despite_unknown_dequeues(monkeyp
     finding = simulate("")["consistent-data"]
     assert (finding.verdict, finding.sentence) == ("inconclusive", "data: the final read did not finish")
     assert "rollback.within" in finding.hint
+
+
+@pytest.mark.parametrize(
+    ("kind", "broken", "rollback", "verdict"),
+    [
+        ("register", "", {}, "pass"),
+        ("register", "cas", {}, "fail"),
+        ("set", "add", {}, "fail"),
+        ("queue", "enqueue", {}, "fail"),
+        ("set", "add", {"may_stay_bad": ["data"]}, None),
+    ],
+)
+def test_each_kind_of_operation_must_succeed_after_the_rollback(monkeypatch, kind, broken, rollback, verdict):
+    """One kind of operation is refused for ever from the middle of the fault on. The history stays consistent."""
+    send, began = SimulatedClient.send, []
+
+    async def refuse(client, member, request):
+        began.append(asyncio.get_running_loop().time())
+        is_refused = request.f == broken and began[-1] > began[0] + 5
+        return Reply("fail", error="read-only") if is_refused else await send(client, member, request)
+
+    monkeypatch.setattr(SimulatedClient, "send", refuse)
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind), rollback={"within": "3s", **rollback})
+    finding = simulate("leader back after: 1s").get("verify-data")
+    assert (finding and finding.verdict) == verdict
+    assert verdict != "fail" or f"`{broken}` (read-only)" in finding.sentence

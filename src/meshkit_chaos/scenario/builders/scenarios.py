@@ -125,7 +125,7 @@ def build_scenario_draft(
     scenario = structs.replace(scenario, objectives=(*scenario.objectives, *invariants.values()))
     rollback = text.rollback or defaults.rollback or RollbackText()
     uses = tuple(_find_indicator_uses(scenario, place, placed, objectives_at))
-    uses += tuple(_find_rollback_uses(rollback, place("rollback"), workloads=context.workloads or {}))
+    uses += tuple(_find_rollback_uses(rollback, place("rollback"), workloads=context.workloads))
     used = with_probe_dependencies((name for name, _ in uses), measured)
     indicators = tuple(found.indicator for name, found in measured.items() if name in used)
     complete = structs.replace(scenario, indicators=indicators)
@@ -302,9 +302,14 @@ def _find_indicator_uses(
         yield rail.indicator, locate("guard_rails").child(number, "indicator")
 
 
-def _find_rollback_uses(rollback: RollbackText, at: Location, *, workloads: Collection[str]) -> Iterator[tuple[str, Location]]:
-    """Yield each indicator that ``rollback`` names, with its location. ``may_stay_bad`` can also name ``workloads``."""
+def _find_rollback_uses(
+    rollback: RollbackText, at: Location, *, workloads: Collection[str] | None
+) -> Iterator[tuple[str, Location]]:
+    """Yield each indicator that ``rollback`` names, with its location.
+
+    ``may_stay_bad`` can also name ``workloads``, which are None if their definitions have errors.
+    """
     yield from ((name, at.child("verify", number)) for number, name in enumerate(rollback.verify or ()))
     for number, name in enumerate(rollback.may_stay_bad or ()):
-        if name not in workloads:
+        if workloads is not None and name not in workloads:
             yield name, at.child("may_stay_bad", number)
