@@ -78,6 +78,47 @@ def test_a_caller_that_also_connects_directly_gives_no_pass(shop: Sandbox) -> No
     assert "batch connected to api directly" in output
 
 
+@pytest.mark.parametrize("network", ["", pytest.param("network: isolated\n", marks=NIGHTLY)])
+def test_short_direct_connections_give_no_pass(shop: Sandbox, network: str, request) -> None:
+    """A client opens one connection for each request, which is closed before any sample could find its owner."""
+    script = "import sys, time, urllib.request as u\nwhile True: time.sleep(1); "
+    script += "u.build_opener(u.ProxyHandler({})).open(open(sys.argv[1]).read()).read()"
+    client = json.dumps({"name": "batch", "command": ["python3", "-c", script, "${member.dir}/../api/url"]})
+    files = 'files: {url: "http://${member.host}:${member.port.http}/"}'
+    replace(shop, "shop.yaml", "    ports: [http]\n", f"    ports: [http]\n    {files}\nclients: [{client}]\n{network}")
+    for file in ("api.py", "shop.py") if network else ():
+        request.getfixturevalue("possible")
+        replace(shop, file, '"127.0.0.1"', '""')
+    code, output = run_to_end(shop, "constant-errors")
+    assert code == 2
+    assert "connected to api directly" in output
+
+
+def test_retries_of_selected_requests_are_not_diluted(shop: Sandbox) -> None:
+    """A second load calls another path of the API. The run's own probes of the API's port are no bypass."""
+    api = "http://${dependency.api.host}:${dependency.api.port.http}/"
+    fetch = [
+        "python3",
+        "-c",
+        "import sys, urllib.request as u; u.build_opener(u.ProxyHandler({})).open(sys.argv[1]).read()",
+        api,
+    ]
+    probes = {"by-http": {"http": {"url": api}}, "by-command": {"command": fetch, "every": "1s", "timeout": "5s"}}
+    other = '{model: requests, rate: 100, http: {url: "http://${proxy.api.host}:${proxy.api.port}/other"}}'
+    for old, new in {
+        "workloads:\n": f"workloads:\n  other: {other}\n",
+        "indicators:\n": "indicators:\n"
+        + "".join(f"  {name}: {json.dumps({'probe': probe})}\n" for name, probe in probes.items()),
+        "for: 2s, indicators: [up]": "for: 3s, indicators: [up, by-http, by-command]",
+        "{status: 503}": "{path: ^/price}",
+        "at_most: 8}": "at_most: 3}\n      - {serve: other, informational: true}",
+    }.items():
+        replace(shop, "chaos-scenarios.yaml", old, new)
+    code, output = run_to_end(shop, "constant-errors")
+    assert code == 1, output
+    assert "api (path `^/price`) got up to" in output
+
+
 @NIGHTLY
 def test_an_unreachable_service_is_named(shop: Sandbox) -> None:
     """The dependency listens on another port than the proxy's."""

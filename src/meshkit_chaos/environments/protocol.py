@@ -11,6 +11,7 @@ from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.actions.process_table import ListedProcess
 from meshkit_chaos.faults import LeverCall, MemberState, Shape, Start
 from meshkit_chaos.faults.actions import Version
+from meshkit_chaos.faults.conditions import RequestFilter
 from meshkit_chaos.plan import Capabilities, Placement, Plan
 from meshkit_chaos.scenario.environment.settings import VersionSettings
 from meshkit_chaos.scenario.model import FaultStep
@@ -134,12 +135,19 @@ class RunsWorkloads(Protocol):
         ...
 
 
+RequestFilters = Mapping[str, tuple[RequestFilter, ...]]
+"""Filters by the name of the service behind a proxy."""
+
+
 @runtime_checkable
 class CountsRequests(Protocol):
     """An environment that can have proxies."""
 
-    async def count_requests(self) -> list[RequestsCounted]:
-        """Return the current counters of each proxy. Raises EnvironmentProblem if one is not running."""
+    async def count_requests(self, filters: RequestFilters | None = None) -> list[RequestsCounted]:
+        """Return the current counters of each proxy. Raises EnvironmentProblem if one is not running.
+
+        From the first call that names them, a proxy also counts the requests that each of its ``filters`` selects.
+        """
         ...
 
 

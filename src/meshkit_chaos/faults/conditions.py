@@ -65,6 +65,8 @@ class Figure(StrEnum):
     FILES_DAMAGED = "files damaged"
     REQUESTS_SEEN = "requests seen"
     REQUESTS_AFFECTED = "requests affected"
+    REQUESTS_HELD = "requests held"
+    """The responses that a delay began to hold back. One is affected only when its caller has waited it out or given up."""
 
 
 ConditionName = Literal[
@@ -199,6 +201,22 @@ class FileDamage(Struct, frozen=True, kw_only=True, tag_field="condition", tag="
     seed: int = 0
 
 
+class RequestFilter(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Selects the requests that match all of its fields, and every request if they are empty."""
+
+    method: str = ""
+    path: str = ""
+    header: str = ""
+
+    @classmethod
+    def of(cls, parameters: Mapping[str, object]) -> RequestFilter:
+        """Return the filter in the parameters of a fault on requests."""
+        return cls(**{name: str(parameters[name]) for name in cls.__struct_fields__ if name in parameters})
+
+    def __str__(self) -> str:
+        return " and ".join(f"{name} `{value}`" for name in self.__struct_fields__ if (value := getattr(self, name)))
+
+
 class ProxyFault(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="condition", tag="proxy-fault"):
     """A fault in the proxy in front of a member or dependency.
 
@@ -214,6 +232,12 @@ class ProxyFault(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_fiel
     path: str = ""
     header: str = ""
     seed: int = 0
+    response_headers: tuple[tuple[str, str], ...] = ()
+    response_body: str = ""
+
+    @property
+    def filter(self) -> RequestFilter:
+        return RequestFilter(method=self.method, path=self.path, header=self.header)
 
 
 Condition = (

@@ -29,6 +29,8 @@ ParameterType = Literal[
     "pattern",
     "glob",
     "status",
+    "headers",
+    "text",
 ]
 
 _RATE: Final = re.compile(r"\s*(\d+(?:\.\d+)?)\s*(bit|kbit|mbit|gbit)\s*")
@@ -36,6 +38,7 @@ _RATE_UNITS: Final = {"bit": 1, "kbit": 10**3, "mbit": 10**6, "gbit": 10**9}
 _SIZE: Final = re.compile(r"\s*(\d+(?:\.\d+)?)\s*(b|kb|mb|gb)\s*")
 _SIZE_UNITS: Final = {"b": 1, "kb": 2**10, "mb": 2**20, "gb": 2**30}
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,63}")
+_HEADER_LINE: Final = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+:[\t -~]*")
 _TYPE_DESCRIPTIONS: Final = {
     "duration": "a duration such as 5s",
     "ratio": "a share such as 5%",
@@ -45,6 +48,8 @@ _TYPE_DESCRIPTIONS: Final = {
     "number": "a number",
     "flag": "true or false",
     "status": "an HTTP error status from 400 to 599",
+    "headers": "HTTP header lines, such as 'Retry-After: 2'",
+    "text": "text",
     "port": "the name of a port, such as client",
     "names": "comma-separated names, such as node-2, node-3",
     "lever": "the name of a custom action, such as drain",
@@ -93,6 +98,11 @@ def names_in(text: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(name.strip() for name in text.split(",")))
 
 
+def headers_in(text: str) -> tuple[tuple[str, str], ...]:
+    """Split lines such as ``Retry-After: 2`` into names and values."""
+    return tuple((name, value.strip()) for name, _, value in (line.partition(":") for line in text.splitlines()))
+
+
 _PARSERS: Final[dict[str, Callable[[str], float]]] = {
     "duration": lambda text: Duration.parse(text).seconds,
     "ratio": lambda text: Ratio.parse(text).value,
@@ -120,6 +130,8 @@ _TEXT_VALIDATORS: Final[dict[str, Callable[[str], object]]] = {
     "program": re.compile(r"[^\s/]+").fullmatch,
     "pattern": _is_valid_regex,
     "glob": _is_relative_glob,
+    "headers": lambda text: all(map(_HEADER_LINE.fullmatch, text.splitlines())),
+    "text": lambda _: True,
 }
 """The validator for each parameter type whose values are text and not numbers."""
 
@@ -131,8 +143,8 @@ class Parameter:
     The type determines how values are written: ``duration`` (``5s``), ``ratio`` (``5%``), ``rate`` (``10mbit``, in bits per
     second), ``size`` (``64mb``), ``integer``, ``number``, ``choice`` (one of ``choices``), ``flag`` (``true`` or ``false``),
     ``port`` and ``lever`` (names from the environment file), ``names`` (comma-separated members, clients and roles),
-    ``program`` (a program name), ``pattern`` (a regular expression), ``glob`` (files in a member's directory) or
-    ``status`` (an HTTP error status).
+    ``program`` (a program name), ``pattern`` (a regular expression), ``glob`` (files in a member's directory),
+    ``status`` (an HTTP error status), ``headers`` (HTTP header lines) or ``text``.
 
     Limits are inclusive, and are in seconds, a share from 0 to 1, bits per second, or bytes. A parameter without a default is
     required, unless it is ``optional``. ``gentler`` states whether a smaller or a larger value does less harm.
@@ -203,7 +215,19 @@ class Parameter:
                 return self.choices[int(number)]
             case "flag":
                 return "true" if number else "false"
-            case "integer" | "number" | "port" | "names" | "lever" | "program" | "pattern" | "glob" | "status":
+            case (
+                "integer"
+                | "number"
+                | "port"
+                | "names"
+                | "lever"
+                | "program"
+                | "pattern"
+                | "glob"
+                | "status"
+                | "headers"
+                | "text"
+            ):
                 return f"{number:g}"
             case _:
                 assert_never(self.type)

@@ -28,10 +28,10 @@ class RunningProxy:
         self.folder, self.port = folder, free_port()
         self.address = f"{HOST}:{self.port}"
 
-    def request(self, change=None) -> ProxyStatus:
+    def request(self, change=None, **more) -> ProxyStatus:
         with socket.socket(socket.AF_UNIX) as control, control_socket_path(self.folder, "api") as path:
             control.connect(path)
-            control.sendall(encode(ControlRequest(change)) + b"\n")
+            control.sendall(encode(ControlRequest(change, **more)) + b"\n")
             with control.makefile("rb") as reply:
                 return decode(reply.readline(), ProxyStatus)
 
@@ -46,6 +46,12 @@ class RunningProxy:
             yield lambda: self.request().faults[kind].affected
         finally:
             self.request(*fault.revert(aim))
+
+    def wait_until_met(self, kind: str, count: int = 1) -> None:
+        """Wait until a fault has affected or holds back this many responses."""
+        wait_for(
+            lambda: max((met := self.request().faults[kind]).affected, met.held) == count, within=30, what="the fault's traffic"
+        )
 
     def connect(self) -> socket.socket:
         return socket.create_connection((HOST, self.port), timeout=30)

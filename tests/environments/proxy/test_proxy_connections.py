@@ -9,6 +9,8 @@ import pytest
 from lab_runs import wait_for
 from running_proxy import HOST, free_port, is_silent, proxy_for, read_to_end, serving
 
+from meshkit_chaos.environments.proxy.connection import reset_on_close
+
 
 def echo(connection: socket.socket) -> None:
     while data := connection.recv(2**16):
@@ -52,10 +54,10 @@ def test_a_delay_applies_to_a_connection_that_was_open(proxy) -> None:
 @pytest.mark.parametrize(("kind", "parameters"), [("connection-hang", {}), ("connection-delay", {"delay": "1h"})])
 def test_the_revert_releases_what_was_held(proxy, kind, parameters) -> None:
     """A new connection is accepted and gets no answer until the fault ends."""
-    with proxy.fault(kind, **parameters) as affected:
+    with proxy.fault(kind, **parameters):
         connection = proxy.connect()
         connection.sendall(b"ping")
-        wait_for(affected, within=30, what="the effect")
+        proxy.wait_until_met(kind)
         assert is_silent(connection)
     with connection:
         assert connection.recv(4) == b"ping"
@@ -68,7 +70,7 @@ def test_a_fault_ends_by_itself_at_its_deadline(proxy) -> None:
         wait_for(lambda: not proxy.request().faults, within=30, what="the deadline")
 
 
-@pytest.mark.parametrize("kind", ["connection-hang", "connection-reset", "connection-refused"])
+@pytest.mark.parametrize("kind", ["connection-hang", "connection-reset"])
 def test_an_idle_connection_is_no_evidence(proxy, kind) -> None:
     """A fault that meets no data has affected nothing."""
     with proxy.connect() as connection:
@@ -89,19 +91,18 @@ def test_old_and_new_connections_are_reset(proxy) -> None:
             assert affected() == 2
 
 
-def test_connections_are_refused_after_the_first_caller(proxy) -> None:
-    """The first caller proves the fault and is reset. Then the port is closed, for which the counters account."""
-    with proxy.connect() as used, proxy.connect() as idle:
-        ping(used), ping(idle)
+@pytest.mark.parametrize("timeout", [None, 30])
+def test_the_port_closes_at_the_injection(proxy, timeout) -> None:
+    """Open connections are reset, and even the first new one is refused, which is the evidence. It may block or not."""
+    with proxy.connect() as idle:
+        ping(idle)
         closed_before = proxy.request().closed_ns
         with proxy.fault("connection-refused") as affected:
             with pytest.raises(ConnectionResetError):
-                ping(used)
-            with pytest.raises(ConnectionResetError):
                 idle.recv(1)
-            assert affected() == 1
             with pytest.raises(ConnectionRefusedError):
-                proxy.connect()
+                socket.create_connection((HOST, proxy.port), timeout)
+            wait_for(affected, within=30, what="the evidence")
     assert proxy.request().closed_ns > closed_before
     with proxy.connect() as connection:
         assert ping(connection) == b"ping"
@@ -118,11 +119,82 @@ def test_the_proxy_listens_only_while_its_service_does(tmp_path) -> None:
             proxy.wait_until_listening()
             with proxy.connect() as connection:
                 assert ping(connection) == b"ping"
-        with pytest.raises(ConnectionResetError), proxy.connect() as connection:
-            connection.recv(1)
-        assert proxy.request().unreachable
+        wait_for(lambda: proxy.request().unreachable, within=30, what="the proxy notices without a caller")
         with pytest.raises(ConnectionRefusedError):
             proxy.connect()
+
+
+def test_a_refusal_without_callers_has_no_evidence(proxy) -> None:
+    """A refusal on another port of the machine does not count. A caller that first comes during the fault does."""
+    with proxy.fault("connection-refused") as affected:
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((HOST, free_port()), 30)
+        assert affected() == 0
+        with pytest.raises(ConnectionRefusedError):
+            proxy.connect()
+        wait_for(affected, within=30, what="the evidence")
+
+
+def test_the_port_closes_before_a_kill(proxy) -> None:
+    """It stays closed although the service still accepts connections, and opens again afterwards."""
+    proxy.request(service_is_ending=True)
+    proxy.wait_until_listening()
+    with pytest.raises(ConnectionRefusedError):
+        proxy.connect()
+    proxy.request(service_is_ending=False)
+    proxy.wait_until_listening()
+    with proxy.connect() as connection:
+        assert ping(connection) == b"ping"
+
+
+def test_a_delay_counts_when_its_caller_gives_up(proxy) -> None:
+    """Holding a response back is not yet evidence, because the revert can cut the delay short."""
+    with proxy.fault("connection-delay", delay="1h") as affected:
+        with proxy.connect() as connection:
+            connection.sendall(b"ping")
+            proxy.wait_until_met("connection-delay")
+            assert affected() == 0
+        wait_for(affected, within=30, what="the effect")
+
+
+def test_a_large_response_pays_a_delay_once(tmp_path) -> None:
+    """Paying it for each MiB would take 12 s. The next response on the connection pays it again."""
+    size = 32 * 2**20
+
+    def respond(peer: socket.socket) -> None:
+        for response in (bytes(size), b"ping"):
+            peer.recv(4)
+            peer.sendall(response)
+
+    with (
+        serving(respond) as port,
+        proxy_for(port, tmp_path, "tcp") as proxy,
+        proxy.fault("connection-delay", delay="400ms"),
+        proxy.connect() as connection,
+        connection.makefile("rb") as reader,
+    ):
+        for expected in (size, 4):
+            start = time.monotonic()
+            connection.sendall(b"ping")
+            assert len(reader.read(expected)) == expected
+            assert 0.4 <= time.monotonic() - start < 6
+
+
+@pytest.mark.parametrize("aborts", [False, True])
+def test_a_short_direct_connection_is_reported(tmp_path, aborts) -> None:
+    """One connection is enough, also if it ends with a reset. The proxy's own and a mere check of the port are left out."""
+    direct = []
+    with serving(echo) as port, proxy_for(port, tmp_path, "tcp") as proxy, proxy.fault("connection-delay", delay="1ms"):
+        with proxy.connect() as connection:
+            ping(connection)
+        socket.create_connection((HOST, port)).close()
+        with socket.create_connection((HOST, port)) as connection:
+            ping(connection)
+            own_port = connection.getsockname()[1]
+            if aborts:
+                reset_on_close(connection)
+        wait_for(lambda: direct.extend(proxy.request().direct) or direct, within=30, what="the report")
+    assert [found.ports for found in direct] == [(own_port, port)]
 
 
 def test_callers_from_other_networks_are_rejected(tmp_path) -> None:

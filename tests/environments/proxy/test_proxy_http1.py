@@ -1,5 +1,6 @@
 """Tests of a proxy between HTTP/1.1 callers and a server. Both ends use h11, which shares no code with the proxy."""
 
+import contextlib
 import http.client
 import random
 import socket
@@ -7,8 +8,12 @@ import time
 
 import h11
 import pytest
+from hyperframe import frame as frames
 from lab_runs import wait_for
 from running_proxy import HOST, is_silent, proxy_for, read_to_end, serving
+
+from meshkit_chaos.environments.proxy.http2 import PREFACE
+from meshkit_chaos.faults.conditions import RequestFilter
 
 
 def describe_requests(connection: socket.socket) -> None:
@@ -145,6 +150,74 @@ def test_requests_are_selected(proxy, client, selection, statuses) -> None:
     assert [status for status, _ in seen] == statuses
 
 
+def test_a_filter_counts_requests_without_a_fault(proxy, client) -> None:
+    """The baseline of `amplification` needs that."""
+    filters = (RequestFilter(path="^/orders"), RequestFilter())
+    proxy.request(count=filters)
+    for path in ("/orders", "/other", "/orders/1"):
+        fetch(client, path)
+    assert proxy.request(count=filters).selected == (2, 3)
+
+
+def test_an_error_has_no_body_for_a_head_request(proxy, client) -> None:
+    """A body would be taken for the start of the next response."""
+    with proxy.fault("request-error", response_body="busy"):
+        assert [fetch(client, "/", "HEAD"), fetch(client)] == [(503, b""), (503, b"busy")]
+
+
+@pytest.mark.parametrize("kind", ["request-delay", "connection-delay", "request-error"])
+def test_the_idle_timeout_runs_from_the_callers_last_response(tmp_path, kind) -> None:
+    """The service closes its idle connection during the fault. The caller keeps its own until it has been idle as long."""
+
+    def impatient(peer: socket.socket) -> None:
+        peer.settimeout(0.5)
+        describe_requests(peer)
+
+    with (
+        serving(impatient) as port,
+        proxy_for(port, tmp_path) as proxy,
+        contextlib.closing(http.client.HTTPConnection(HOST, proxy.port, timeout=30)) as client,
+    ):
+        with proxy.fault("connection-delay" if kind == "connection-delay" else "request-delay", delay="700ms"):
+            with proxy.fault(kind) if kind == "request-error" else contextlib.nullcontext():
+                assert fetch(client, "/", "POST", b"x")[0] == (503 if kind == "request-error" else 200)
+            assert fetch(client, "/", "POST", b"y") == (200, b"POST / y")
+        assert is_silent(client.sock, 0.05)
+        assert client.sock.recv(1) == b""
+
+
+def test_a_delay_spares_the_interim_response(proxy) -> None:
+    """A slow service asks for the body at once."""
+    with proxy.fault("request-delay", delay="1h"), proxy.connect() as connection:
+        connection.sendall(b"PUT / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n")
+        assert connection.recv(1000).startswith(b"HTTP/1.1 100")
+        connection.sendall(b"hi")
+        assert is_silent(connection)
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [b"X: y\r\n" * 250_000, b"X: " + b"y" * 1_500_000, b"X: " + b"y" * 2**20 + b"\r\n\r\n"],
+    ids=["endless lines", "endless line", "complete"],
+)
+def test_oversized_headers_are_rejected(proxy, rest) -> None:
+    """The request before is still answered, and the traffic is not taken for another protocol."""
+    with proxy.connect() as connection:
+        connection.sendall(b"GET /a HTTP/1.1\r\nHost: a\r\n\r\nGET /b HTTP/1.1\r\n" + rest)
+        assert [part[:3] for part in read_to_end(connection).split(b"HTTP/1.1 ")[1:]] == [b"200", b"431"]
+    assert proxy.request().not_http == 0
+
+
+def test_endless_http2_headers_end_the_connection(tmp_path) -> None:
+    """CONTINUATION frames have the same limit."""
+    with serving(read_to_end) as port, proxy_for(port, tmp_path) as proxy, proxy.connect() as connection:
+        connection.sendall(PREFACE + frames.SettingsFrame().serialize() + frames.HeadersFrame(1, b"\x82").serialize())
+        with pytest.raises(ConnectionError):  # noqa: PT012  # any of the writes can fail
+            for _ in range(4000):
+                connection.sendall(frames.ContinuationFrame(1, bytes(16_384)).serialize())
+        assert proxy.request().not_http == 0
+
+
 def test_a_delay_precedes_an_error(proxy, client) -> None:
     """Two faults combine into a slow failure."""
     with proxy.fault("request-delay", delay="200ms") as delayed, proxy.fault("request-error", path="bad"):
@@ -244,6 +317,6 @@ def test_each_attempt_is_counted_once_when_it_arrives(proxy, kind) -> None:
             kept.sendall(request)
             new.sendall(request)
             expected = 4 if kind.startswith("connection") else 3
-            wait_for(lambda: proxy.request().faults[kind].affected == 2, within=30, what="the effect")
+            proxy.wait_until_met(kind, 2)
             wait_for(lambda: proxy.request().requests >= expected, within=30, what="the count")
     assert proxy.request().requests == expected

@@ -94,10 +94,10 @@ def test_curl(caddy, tls, tmp_path, protocol, option, version, cut_code) -> None
         with proxy.fault("response-cut"):
             assert curl()[0] == cut_code
         for kind, parameters in (("request-delay", {"delay": "1h"}), ("connection-hang", {})):
-            with proxy.fault(kind, **parameters):
+            with proxy.fault(kind, **parameters) as affected:
                 assert curl("--max-time", "0.5")[0] == 28
+                wait_for(affected, within=30, what="the evidence that the caller gave up")
         with proxy.fault("connection-refused"):
-            assert curl()[0] != 0
             assert curl()[0] == 7
         assert curl() == (0, f"{version} 200")
         assert proxy.request().not_http == 0
@@ -153,11 +153,15 @@ def test_grpc_calls_get_real_statuses(rpc) -> None:
     with proxy.fault("request-error", grpc_status="resource-exhausted", share="50%") as affected:
         statuses = [status(PAGE[: 70_000 * (number % 2)]) for number in range(60)]
         assert statuses.count("RESOURCE_EXHAUSTED") == affected() == 60 - statuses.count("OK") > 10
+    with proxy.fault("request-error", response_headers="Grpc-Retry-Pushback-Ms: 20", response_body="100% belegt, später"):
+        call = echo.future(b"", timeout=30)
+        assert (call.details(), dict(call.trailing_metadata())["grpc-retry-pushback-ms"]) == ("100% belegt, später", "20")
     with proxy.fault("response-cut"):
         assert status() == "INTERNAL"
     for kind, parameters in (("request-delay", {"delay": "1h"}), ("connection-hang", {})):
-        with proxy.fault(kind, **parameters):
+        with proxy.fault(kind, **parameters) as affected:
             assert status(timeout=0.3) == "DEADLINE_EXCEEDED"
+            wait_for(affected, within=30, what="the evidence that the caller gave up")
     assert status(PAGE) == "OK"
     with proxy.fault("connection-reset"):
         assert status() == "UNAVAILABLE"
@@ -166,9 +170,9 @@ def test_grpc_calls_get_real_statuses(rpc) -> None:
 def test_delayed_grpc_calls_do_not_stall_their_connection(rpc) -> None:
     """Large responses are held back while other calls pass, and arrive whole after the revert."""
     _, proxy, channel, _ = rpc
-    with proxy.fault("request-delay", delay="1h", path="/Slow$") as affected:
+    with proxy.fault("request-delay", delay="1h", path="/Slow$"):
         held = [channel.unary_unary("/test.Api/Slow").future(PAGE, timeout=60) for _ in range(5)]
-        wait_for(lambda: affected() == 5, within=30, what="the responses")
+        proxy.wait_until_met("request-delay", 5)
         assert list(channel.stream_stream("/test.Api/Stream")(iter([b"a", PAGE, b"c"]), timeout=30)) == [b"a", PAGE, b"c"]
         assert not any(call.done() for call in held)
     assert all(call.result() == PAGE for call in held)
@@ -202,7 +206,6 @@ def test_redis_cli(tmp_path) -> None:
         with proxy.fault("connection-reset"):
             assert b"Connection reset by peer" in run(*ping).stderr
         with proxy.fault("connection-refused"):
-            assert run(*ping).returncode == 1
             assert b"Connection refused" in run(*ping).stderr
         with proxy.fault("connection-hang"):
             assert run("timeout", "0.5", *ping).returncode == 124

@@ -80,6 +80,9 @@ MISTAKES = {
     "grpc status": (ENVIRONMENT, ERRORS.replace("hold", "with: {grpc_status: UNAVAILABLE}, hold"), GROWTH),
     "method": (ENVIRONMENT, ERRORS.replace("hold", "with: {method: get}, hold"), GROWTH),
     "lookahead": (ENVIRONMENT, ERRORS.replace("hold", "with: {path: '(?!a)'}, hold"), GROWTH),
+    "header line": (ENVIRONMENT, ERRORS.replace("hold", "with: {response_headers: Retry-After}, hold"), GROWTH),
+    "framing header": (ENVIRONMENT, ERRORS.replace("hold", "with: {response_headers: 'Content-Length: 1'}, hold"), GROWTH),
+    "unreachable growth": (ENVIRONMENT, ERRORS.replace("hold", "with: {share: 50%}, hold"), GROWTH),
     "hidden certificate": (
         ENVIRONMENT.replace("protocol: http", "protocol: https") + "certificates: {}\n",
         "{fault: certificate-expired, target: {dependency: api}, hold: 4s}",
@@ -96,6 +99,24 @@ def test_a_mistake_is_named(project, mistake, capsys, golden) -> None:
     project(*MISTAKES[mistake])
     assert run(["lint", "shop.yaml", "chaos-scenarios.yaml"]) != 0
     assert capsys.readouterr().out == golden
+
+
+@pytest.mark.parametrize(
+    ("target", "port", "is_rejected"),
+    [
+        ("{dependency: api}", "dependency.api.port.http", True),
+        ("{dependency: api}", "member.port.http", False),
+        ("{count: 1}", "member.port.http", True),
+        ("{count: 1}", "proxy.shop.port", False),
+    ],
+)
+def test_a_load_must_not_avoid_the_faults_proxy(project, target, port, is_rejected, capsys) -> None:
+    """Its objective could not fail."""
+    project(with_proxy("shop: {protocol: http}"), ERRORS.replace("{dependency: api}", target), "{serve: pages}")
+    with Path("chaos-scenarios.yaml").open("a", encoding="utf-8") as file:
+        file.write('workloads: {pages: {model: requests, http: {url: "http://${member.host}:${PORT}/"}}}'.replace("PORT", port))
+    code = run(["lint", "chaos-scenarios.yaml"])
+    assert (code != 0, "would bypass the proxy" in capsys.readouterr().out) == (is_rejected, is_rejected)
 
 
 def test_a_declared_direct_caller_is_accepted(project) -> None:

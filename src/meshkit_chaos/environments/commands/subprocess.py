@@ -23,6 +23,7 @@ from meshkit_chaos.base.clock import boot_id
 from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.base.process_groups import killed_with_this_process
 from meshkit_chaos.environments.commands.processes import memfd_create, read_process_stat
+from meshkit_chaos.environments.network.own_traffic import OWN_TRAFFIC
 from meshkit_chaos.environments.network.vantage_point import HOST_LOCATION, NetworkLocation
 from meshkit_chaos.slo import Duration
 
@@ -89,7 +90,8 @@ async def run_command(
     """
     program = _require_program(argv[0], what=what, path=env.get("PATH", os.defpath), folder=folder)
     start = (program, *argv[1:]) if ledger is None else _wrap_in_launcher(program, argv, ledger, what=what)
-    with _open_output_file() as out, _open_output_file() as errors:  # its children could hold a pipe open
+    # Files, because its children could hold a pipe open.
+    with _open_output_file() as out, _open_output_file() as errors, OWN_TRAFFIC.running_command():
         try:
             async with reach.launch_prefix() as launch:
                 process = await asyncio.create_subprocess_exec(

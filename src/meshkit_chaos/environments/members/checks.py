@@ -21,6 +21,7 @@ from meshkit_chaos.environments.commands.allowlist import Allowlist
 from meshkit_chaos.environments.commands.processes import MARKER_VARIABLE
 from meshkit_chaos.environments.members.membership import RunCheck
 from meshkit_chaos.environments.network.http_clients import READ_ONLY_REQUEST
+from meshkit_chaos.environments.network.own_traffic import OWN_TRAFFIC
 from meshkit_chaos.environments.network.timeouts import MemberTimeout, report_tool_failure
 from meshkit_chaos.environments.network.vantage_point import HOST_LOCATION, NetworkLocation
 from meshkit_chaos.environments.secrets.resolution import Secrets
@@ -274,7 +275,7 @@ async def _send_and_expect(
 async def _run_command_check(check: CommandCheck, marker: str, reach: NetworkLocation, folder: str | None) -> CheckResult:
     """Run a check's command, which succeeds if it exits with code 0. Cancellation kills its process group."""
     marked = {MARKER_VARIABLE: marker} if marker else {}  # so that teardown kills it if nothing else can
-    with _output_pipe() as (pipe, output):
+    with _output_pipe() as (pipe, output), OWN_TRAFFIC.running_command():
         try:
             async with reach.launch_prefix() as launch:
                 process = await asyncio.create_subprocess_exec(

@@ -6,6 +6,7 @@ import ipaddress
 import socket
 from typing import Final
 
+from meshkit_chaos.environments.network.own_traffic import OWN_TRAFFIC
 from meshkit_chaos.environments.network.timeouts import pause_stopwatch, report_tool_failure
 
 _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -57,10 +58,12 @@ async def _resolve_host(host: str, port: int) -> list[str]:
 async def _open_connection(address: str, port: int) -> _Streams:
     """Open a TCP connection to an IP address, and attribute a local resource shortage to the runner."""
     try:
-        return await asyncio.open_connection(address, port)
+        reader, writer = await asyncio.open_connection(address, port)
     except OverflowError as error:  # the port is out of range
         raise OSError(str(error)) from None
     except OSError as error:
         if error.errno in _LOCAL_RESOURCE_ERRORS:
             report_tool_failure(f"the runner could not open a connection: {error.strerror}")
         raise
+    OWN_TRAFFIC.add(writer.transport)
+    return reader, writer

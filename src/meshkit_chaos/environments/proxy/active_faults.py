@@ -5,21 +5,41 @@ import math
 import random
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import re2
 
 from meshkit_chaos.faults import Impose
-from meshkit_chaos.faults.conditions import REQUEST_ACTIONS, ProxyFault
+from meshkit_chaos.faults.conditions import REQUEST_ACTIONS, ProxyFault, RequestFilter
 
 Headers = Sequence[tuple[bytes, bytes]]
+
+
+class RequestMatcher:
+    """A compiled filter, with the number of requests that it has ``matched``."""
+
+    def __init__(self, selection: RequestFilter) -> None:
+        self.matched = 0
+        self._method = selection.method.encode()
+        self._path = re2.compile(selection.path.encode()) if selection.path else None
+        self._header = re2.compile(f"(?i){selection.header}".encode()) if selection.header else None
+
+    def match(self, method: bytes, path: bytes, headers: Headers) -> bool:
+        matches = (
+            (not self._method or self._method == method)
+            and (self._path is None or self._path.search(path) is not None)
+            and (self._header is None or any(self._header.search(b"%s: %s" % header) for header in headers))
+        )
+        self.matched += matches
+        return matches
 
 
 class ActiveFault:
     """One injection in a proxy. A ramp replaces its ``rule``, and the revert sets ``delay_s`` to zero."""
 
     def __init__(self, rule: ProxyFault) -> None:
-        self.seen = self.affected = 0
+        self.seen = self.affected = self.held = 0
         self.expiry: asyncio.TimerHandle | None = None
         self._random = random.Random(rule.seed)  # noqa: S311  # a seed must repeat the choices
         self.set_rule(rule)
@@ -27,18 +47,12 @@ class ActiveFault:
     def set_rule(self, rule: ProxyFault) -> None:
         self.rule = rule
         self.delay_s = math.inf if rule.action == "hang" else rule.delay.seconds
-        self._path = re2.compile(rule.path.encode()) if rule.path else None
-        self._header = re2.compile(f"(?i){rule.header}".encode()) if rule.header else None
+        self._matcher = RequestMatcher(rule.filter)
 
     def selects(self, method: bytes, path: bytes, headers: Headers) -> bool:
         """Decide whether this fault applies to a request. The choice is random, so that a retry can fail too."""
         self.seen += 1
-        return (
-            (not self.rule.method or self.rule.method.encode() == method)
-            and (self._path is None or self._path.search(path) is not None)
-            and (self._header is None or any(self._header.search(b"%s: %s" % header) for header in headers))
-            and self._random.random() < self.rule.share
-        )
+        return self._matcher.match(method, path, headers) and self._random.random() < self.rule.share
 
 
 class Treatment:
@@ -62,6 +76,8 @@ class ProxyState:
         self.faults: dict[str, ActiveFault] = {}
         self.on_connections: list[ActiveFault] = []
         self.requests = self.not_http = 0
+        self.counted: dict[RequestFilter, RequestMatcher] = {}
+        self.last_used_at = -math.inf
         self.waiting: set[DelayLine[Any]] = set()
         self.on_change = on_change
         self._on_requests: list[ActiveFault] = []
@@ -93,26 +109,49 @@ class ProxyState:
 
     def treat(self, method: bytes, path: bytes, headers: Headers) -> Treatment:
         """Decide what happens to a request."""
+        for matcher in self.counted.values():
+            matcher.match(method, path, headers)
         if not self._on_requests:
             return self._untouched
         return Treatment([fault for fault in self._on_requests if fault.selects(method, path, headers)])
+
+
+@dataclass(slots=True)
+class _Held[Item]:
+    """An item in a delay line. ``unproved`` has the faults that have not affected it yet."""
+
+    item: Item
+    since: float
+    faults: tuple[ActiveFault, ...]
+    unproved: Sequence[ActiveFault]
+
+    def prove(self) -> None:
+        for fault in self.unproved:
+            fault.affected += 1
+        self.unproved = ()
 
 
 class DelayLine[Item]:
     """Delivers items in their order, each when the faults that delay it have run their time or have been reverted."""
 
     def __init__(self, state: ProxyState, deliver: Callable[[Item], None]) -> None:
-        self.items: deque[tuple[Item, float, tuple[ActiveFault, ...]]] = deque()
+        self.items: deque[_Held[Item]] = deque()
         self._state, self._deliver = state, deliver
         self._timer: asyncio.TimerHandle | None = None
 
-    def put(self, item: Item, delayed_by: Iterable[ActiveFault] = ()) -> None:
+    def put(self, item: Item, delayed_by: Iterable[ActiveFault] = (), *, since: float = 0, is_evidence: bool = True) -> None:
+        """Deliver an item after its delays, which run from ``since`` or else from now."""
         if not (faults := tuple(delayed_by)) and not self.items:
             self._deliver(item)
             return
-        for fault in faults:
-            fault.affected += 1
-        self.items.append((item, asyncio.get_running_loop().time(), faults))
+        unproved = []
+        for fault in faults if is_evidence else ():
+            if fault.delay_s == math.inf:  # a hang is meant to last until its revert
+                fault.affected += 1
+            else:
+                fault.held += 1
+                unproved.append(fault)
+        self.items.append(_Held(item, since or asyncio.get_running_loop().time(), faults, unproved))
         if len(self.items) == 1:
             self.release()
 
@@ -121,14 +160,18 @@ class DelayLine[Item]:
         self._stop_waiting()
         loop = asyncio.get_running_loop()
         while self.items:
-            item, since, faults = self.items[0]
-            if (due := since + sum(fault.delay_s for fault in faults)) > loop.time():
+            held = self.items[0]
+            if (due := held.since + sum(fault.delay_s for fault in held.faults)) > loop.time():
                 self._stop_waiting()
                 self._state.waiting.add(self)
                 self._timer = loop.call_at(due, self.release) if due < math.inf else None
                 return
-            self.items.popleft()
-            self._deliver(item)
+            self.items.popleft().prove()  # nobody reads the counters of a fault that was reverted
+            self._deliver(held.item)
+
+    def note_caller_gave_up(self) -> None:
+        for held in self.items:
+            held.prove()
 
     def discard(self) -> None:
         self.items.clear()

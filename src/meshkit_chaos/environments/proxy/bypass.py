@@ -40,5 +40,9 @@ def _parse(text: str) -> tuple[str, int]:
     return str(getattr(address, "ipv4_mapped", None) or address), int(port, 16)
 
 
+def is_same_host(address: str, host: str) -> bool:
+    return address == host or (ipaddress.ip_address(address).is_loopback and ipaddress.ip_address(host).is_loopback)
+
+
 DirectSockets = Collection[tuple[str, TcpSocket]]
 """The sockets that bypass a proxy, each with the name of its caller."""

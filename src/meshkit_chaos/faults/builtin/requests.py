@@ -9,7 +9,7 @@ lazy import re2
 from meshkit_chaos.faults.builders import make_condition_inject, make_condition_revert
 from meshkit_chaos.faults.conditions import REQUEST_ACTIONS, Figure, ProxyAction, ProxyFault, Reading
 from meshkit_chaos.faults.kind import Aim, Effect, Fault, States
-from meshkit_chaos.faults.parameters import Parameter
+from meshkit_chaos.faults.parameters import Parameter, headers_in
 from meshkit_chaos.slo import Duration
 
 _GRPC_STATUSES: Final = (
@@ -25,6 +25,23 @@ _STATUS: Final = Parameter(name="status", type="status", default=503.0, doc="The
 _GRPC_STATUS: Final = Parameter(
     name="grpc_status", type="choice", choices=_GRPC_STATUSES, default="unavailable", doc="The status of a gRPC call."
 )
+_RESPONSE: Final = (
+    Parameter(
+        name="response_headers",
+        type="headers",
+        optional=True,
+        doc="Headers of the response, one on each line, such as `Retry-After: 2`. A gRPC call gets them as trailing metadata.",
+    ),
+    Parameter(
+        name="response_body",
+        type="text",
+        optional=True,
+        doc="The body of the response, or the status message of a gRPC call.",
+    ),
+)
+_MAX_RESPONSE_BYTES: Final = 16_384
+"""The size of an HTTP/2 frame that every caller accepts."""
+_FRAMING_HEADERS: Final = ("connection", "content-length", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade")
 _SELECTION: Final = (
     Parameter(
         name="share",
@@ -70,7 +87,19 @@ def _build_rule(action: ProxyAction, aim: Aim) -> ProxyFault:
         path=str(given.get("path", "")),
         header=str(given.get("header", "")),
         seed=zlib.crc32(f"{aim.seed}/{aim.node}".encode()),
+        response_headers=headers_in(str(given.get("response_headers", ""))),
+        response_body=str(given.get("response_body", "")),
     )
+
+
+def _check_request_fault(aim: Aim) -> None:
+    _check_patterns(aim)
+    for name in (parameter.name for parameter in _RESPONSE if parameter.name in aim.parameters):
+        if (size := len(aim.text(name).encode())) > _MAX_RESPONSE_BYTES:
+            raise ValueError(f"{name} has {size:,} bytes; expected at most {_MAX_RESPONSE_BYTES:,}")
+    for name, _ in headers_in(str(aim.parameters.get("response_headers", ""))):
+        if name.lower() in _FRAMING_HEADERS:
+            raise ValueError(f"response_headers: remove {name}, because the proxy manages the connection and the body's length")
 
 
 def _check_patterns(aim: Aim) -> None:
@@ -105,6 +134,11 @@ def _check_all_traffic_passes(aim: Aim, member: str, reading: Reading) -> str | 
 def _check_traffic_was_met(aim: Aim, member: str, reading: Reading) -> str | None:
     if reading.measured[Figure.REQUESTS_AFFECTED]:
         return None
+    if reading.measured.get(Figure.REQUESTS_HELD):
+        return (
+            f"no caller had waited out the delay of {aim.text('delay')}, or given up, when the fault was reverted; make `hold` "
+            "longer than `delay`"
+        )
     if seen := reading.measured[Figure.REQUESTS_SEEN]:
         given = " and ".join(f"`{parameter.name}`" for parameter in _SELECTION if parameter.name in aim.parameters)
         return f"the fault affected none of the {seen:g} requests that reached the proxy; check {given or 'the service'}"
@@ -126,10 +160,12 @@ def _proxy_fault(kind: str, action: ProxyAction, summary: str, *parameters: Para
         effect=_with_reading(_check_all_traffic_passes),
         effect_doc="the fault is active in the proxy, and no caller bypasses the proxy",
         toll=_with_reading(_check_traffic_was_met),
-        toll_doc=f"the proxy applied the fault to at least one {'request' if on_requests else 'connection'}",
+        toll_doc="at least one caller waited out the delay, or gave up"
+        if _DELAY in parameters
+        else f"the proxy applied the fault to at least one {'request' if on_requests else 'connection'}",
         example=f"- fault: {kind}\n  target: {{count: 1}}\n{example and f'  with: {example}{chr(10)}'}  hold: 10s",
         parameters=(*parameters, *(_SELECTION if on_requests else ())),
-        check=_check_patterns if on_requests else None,
+        check=_check_request_fault if on_requests else None,
         silences=False,
     )
 
@@ -160,6 +196,7 @@ REQUEST_FAULTS: Final = (
         "Answer HTTP requests and gRPC calls with an error status, without passing them on to the target.",
         _STATUS,
         _GRPC_STATUS,
+        *_RESPONSE,
         example="{status: 503, share: 20%}",
     ),
     _proxy_fault(

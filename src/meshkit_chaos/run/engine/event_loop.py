@@ -326,7 +326,7 @@ class Engine:
             lambda: watch_gateway(self._environment, self.emit),
             lambda: self._executor.stalls.watch(self._append),
             lambda: record_outside_changes(self._environment, self._append),
-            lambda: record_request_counts(self._environment, self._append),
+            lambda: record_request_counts(self._environment, self._plan, self._append),
             self._run_workloads,
             self._evaluate_in_background,
             *([self._environment.watch_incidents] if isinstance(self._environment, ReportsIncidents) else []),

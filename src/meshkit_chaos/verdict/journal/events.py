@@ -9,6 +9,7 @@ from typing import Any, Final, Literal
 from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.faults import LeverCall, MemberState
+from meshkit_chaos.faults.conditions import RequestFilter
 from meshkit_chaos.plan.nodes import Plan
 from meshkit_chaos.slo import Goodness, PhaseName
 from meshkit_chaos.verdict.journal.executables import BinaryFacts
@@ -438,16 +439,25 @@ class WorkloadFinished(Event, frozen=True, kw_only=True, tag="workload.finished"
     diverged: tuple[str, ...] = ()
 
 
+class SelectedRequests(Struct, frozen=True):
+    """The number of requests that a fault's ``filter`` has selected, whether or not the fault was active."""
+
+    filter: RequestFilter
+    requests: int
+
+
 class RequestsCounted(Event, frozen=True, kw_only=True, tag="requests.counted"):
     """The proxy of ``service`` had received ``requests`` in all by the time ``at``. A TCP proxy counts connections.
 
-    ``closed_ns`` is the total time for which its port was closed, and it could therefore count nothing.
+    ``closed_ns`` is the total time for which its port was closed, and it could therefore count nothing. ``selected``
+    has the counts that an ``amplification`` objective uses instead of ``requests`` if the faults have filters.
     """
 
     service: str
     at: int
     requests: int
     closed_ns: int
+    selected: tuple[SelectedRequests, ...] | UnsetType = UNSET
 
 
 class SourceDescribed(Event, frozen=True, kw_only=True, tag="source.described"):

@@ -6,7 +6,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from msgspec import structs
+
 from meshkit_chaos.base.formatting import format_count, format_duration
+from meshkit_chaos.faults.conditions import RequestFilter
 from meshkit_chaos.slo import Objective
 from meshkit_chaos.verdict.excuses.causes import find_causes
 from meshkit_chaos.verdict.excuses.findings import excuse, lost_time
@@ -23,6 +26,7 @@ _MORE_TRAFFIC: Final = {
     "connection": "a `tcp` proxy counts only new connections, so it cannot measure callers that keep theirs open",
 }
 _SHORTEST_WINDOW_NS: Final = 10**9
+_WORST_FIRST: Final = ("fail", "inconclusive", "pass")
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,13 +58,30 @@ class Period:
         return f"{counted} in {format_duration(self.lasting)} ({self.rate:,.1f} a second)"
 
 
-def counts_of(record: Record, service: str) -> list[ev.RequestsCounted]:
-    return [event for _, event in record.of(ev.RequestsCounted) if event.service == service]
+def filters_of(record: Record, service: str) -> list[RequestFilter]:
+    """Return the filters by which the run counted a proxy's requests. The empty filter stands for all of them."""
+    first = next((event for _, event in record.of(ev.RequestsCounted) if event.service == service), None)
+    return [selected.filter for selected in first.selected] if first is not None and first.selected else [RequestFilter()]
 
 
-def find_periods(record: Record, service: str) -> dict[str, Period]:
+def counts_of(record: Record, service: str, selection: RequestFilter) -> list[ev.RequestsCounted]:
+    """Return the counts of a proxy, each with only the requests that a filter has selected."""
+    return [
+        structs.replace(
+            event, requests=next((part.requests for part in event.selected or () if part.filter == selection), event.requests)
+        )
+        for _, event in record.of(ev.RequestsCounted)
+        if event.service == service
+    ]
+
+
+def describe_selection(service: str, selection: RequestFilter) -> str:
+    return f"{service} ({selection})" if str(selection) else service
+
+
+def find_periods(record: Record, counts: list[ev.RequestsCounted]) -> dict[str, Period]:
     """Split the counts into ``before`` the first fault, ``during`` the faults and ``after`` the last."""
-    counts, windows = counts_of(record, service), fault_windows(record)
+    windows = fault_windows(record)
     start = next((span.start for span in phase_spans(record) if span.phase == "baseline"), None)
     if start is None or not windows or not (counts := [count for count in counts if count.at >= start]):
         return {}
@@ -84,14 +105,25 @@ def unit_of(record: Record, service: str) -> str:
 
 
 def judge_amplification(record: Record, objective: Objective) -> Finding:
+    """Return the worst result among the faults' filters. The other requests would dilute the growth."""
+    findings = [_judge_selection(record, objective, selection) for selection in filters_of(record, objective.indicator)]
+    return min(findings, key=lambda finding: (_WORST_FIRST.index(finding.verdict), -(finding.growth or 0)))
+
+
+def _judge_selection(record: Record, objective: Objective, selection: RequestFilter) -> Finding:
     """Compare the busiest second since the first fault with the baseline. An average would hide a storm in a long run.
 
     At a low rate, the window is as long as the baseline takes for its least number of requests.
     """
-    service, limit, unit = objective.indicator, objective.factor or 1, unit_of(record, objective.indicator)
+    service, limit, unit = (
+        describe_selection(objective.indicator, selection),
+        objective.factor or 1,
+        unit_of(record, objective.indicator),
+    )
     evidence = tuple(window.seqs[0] for window in fault_windows(record)[:1])
     build = partial(Finding, about="objective", id=objective.id, informational=objective.informational, evidence=evidence)
-    periods, counts = find_periods(record, service), counts_of(record, service)
+    counts = counts_of(record, objective.indicator, selection)
+    periods = find_periods(record, counts)
     if (before := periods.get("before")) is None or len(periods) == 1:
         return build(verdict="inconclusive", sentence=f"{service}: its {unit}s were not counted before and during a fault")
     if before.was_closed or before.requests < _MIN_BASELINE_REQUESTS:

@@ -75,7 +75,7 @@ from meshkit_chaos.environments.members.checks import reconnect_unless_member, r
 from meshkit_chaos.environments.members.limits import OUTSIDE_LIMIT
 from meshkit_chaos.environments.members.membership import MembershipClient, drain
 from meshkit_chaos.environments.network.http_clients import member_client
-from meshkit_chaos.environments.protocol import WorkloadClient
+from meshkit_chaos.environments.protocol import RequestFilters, WorkloadClient
 from meshkit_chaos.environments.proxy.client import Proxies, is_proxy_call
 from meshkit_chaos.environments.risks import require_accepted
 from meshkit_chaos.environments.secrets.resolution import Secrets, save_credentials
@@ -232,8 +232,8 @@ class ComposeEnvironment:
             process.returncode = 0  # it may outlive this process, and the teardown finds it by its marker
         self._routes.proxy_addresses |= self._deployment.proxy_addresses()
 
-    async def count_requests(self) -> list[RequestsCounted]:
-        return await self._proxies.count_requests()
+    async def count_requests(self, filters: RequestFilters | None = None) -> list[RequestsCounted]:
+        return await self._proxies.count_requests(filters)
 
     async def _run_setup_clients(self) -> None:
         """Run the one-off clients when the members are ready. Members may need them for that, so the wait is shortened."""
@@ -303,7 +303,8 @@ class ComposeEnvironment:
             self._incidents.expect_exit(spec.name)
         match call:
             case Kill() | Stop():
-                await self._stop(call)
+                async with self._proxies.closed_for_kill([spec.name] if isinstance(call, Kill) else ()):
+                    await self._stop(call)
             case Pause():
                 await self._lifecycle.pause(spec.name, self._incidents.expect_event)
             case Resume():

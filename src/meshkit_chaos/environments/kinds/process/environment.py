@@ -41,7 +41,7 @@ from meshkit_chaos.environments.kinds.process.launcher import (
     spawn,
     verify_running_binaries,
 )
-from meshkit_chaos.environments.kinds.process.proxies import build_launch, find_direct_sockets
+from meshkit_chaos.environments.kinds.process.proxies import build_launch, find_direct_sockets, name_caller
 from meshkit_chaos.environments.kinds.process.signals import MemberProcesses
 from meshkit_chaos.environments.kinds.process.startup import (
     NO_TIME,
@@ -55,7 +55,7 @@ from meshkit_chaos.environments.kinds.process.versions import install_versions, 
 from meshkit_chaos.environments.members.checks import role_holders
 from meshkit_chaos.environments.members.membership import MembershipClient, drain
 from meshkit_chaos.environments.network.isolated.client import IsolatedNetwork, Streams
-from meshkit_chaos.environments.protocol import WorkloadClient
+from meshkit_chaos.environments.protocol import RequestFilters, WorkloadClient
 from meshkit_chaos.environments.proxy.bypass import DirectSockets
 from meshkit_chaos.environments.proxy.client import Proxies, is_proxy_call
 from meshkit_chaos.environments.secrets.resolution import Secrets
@@ -133,7 +133,9 @@ class ProcessEnvironment:
         """Where the output of each member's latest process begins. Earlier output does not explain its failure."""
         self._conditions = MemberConditions(Path(data), marker, description, self._processes.running, access=self)
         self._network: IsolatedNetwork | None = None
-        self._proxies = Proxies(description, Path(data), self._find_direct_sockets)
+        self._proxies = Proxies(
+            description, Path(data), self._find_direct_sockets, lambda service, host: name_caller(self.state, service, host)
+        )
         self._installs_both_versions = False
         self.member_versions, self.old_version = InstalledVersions(Path(data)), settings_of(description, "old")
         self._checker = MemberChecker(description, Path(data), marker=marker, secrets=self.secrets, may_run=may_run)
@@ -305,8 +307,8 @@ class ProcessEnvironment:
     async def _find_direct_sockets(self, service: str) -> DirectSockets:
         return await asyncio.to_thread(find_direct_sockets, self._specs[service], self.state, await self._processes.scan())
 
-    async def count_requests(self) -> list[RequestsCounted]:
-        return await self._proxies.count_requests()
+    async def count_requests(self, filters: RequestFilters | None = None) -> list[RequestsCounted]:
+        return await self._proxies.count_requests(filters)
 
     async def _running_with_digests(self) -> dict[str, tuple[MarkedProcess, ...]]:
         """Return each member's processes, after the digests of their binaries have been cached."""
@@ -326,7 +328,8 @@ class ProcessEnvironment:
         spec = self._spec_of(call.member)
         match call:
             case Kill():
-                await self._signal(spec, signal.SIGKILL)
+                async with self._proxies.closed_for_kill([spec.name]):
+                    await self._signal(spec, signal.SIGKILL)
             case Stop():
                 drain_settings = self._description.drain if call.drain and await self._processes.of_member(spec.name) else None
                 await drain(spec.name, drain_settings, self.check)
@@ -358,7 +361,8 @@ class ProcessEnvironment:
         return self._specs[member]
 
     async def kill_together(self, members: Collection[str]) -> None:
-        await self._processes.kill_together(members)
+        async with self._proxies.closed_for_kill(members):
+            await self._processes.kill_together(members)
 
     async def _join(self, spec: MemberSpec) -> None:
         """Add a member to the cluster and start it.

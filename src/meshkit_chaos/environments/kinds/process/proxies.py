@@ -1,13 +1,12 @@
 """The proxies of local processes. Each has the address, the network namespace and the certificate of its service."""
 
-import ipaddress
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from meshkit_chaos.environments.commands.processes import MarkedProcess
 from meshkit_chaos.environments.kinds.process.certificates import CertificateStore
 from meshkit_chaos.environments.kinds.process.procfs import open_files
-from meshkit_chaos.environments.proxy.bypass import DirectSockets, TcpSocket, read_sockets
+from meshkit_chaos.environments.proxy.bypass import DirectSockets, TcpSocket, is_same_host, read_sockets
 from meshkit_chaos.environments.proxy.control import ProxyLaunch
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, ports_of
 
@@ -46,12 +45,18 @@ def find_direct_sockets(
             table = {
                 f"socket:[{connected.inode}]": connected
                 for connected in read_sockets(processes[0].pid, port)
-                if connected.remote[1] == port and _is_same_host(connected.remote[0], host)
+                if connected.remote[1] == port and is_same_host(connected.remote[0], host)
             }
         files = {name for process in processes for name in open_files(process.pid).values()} if table else set()
         found += ((caller.name, table[name]) for name in files & table.keys())
     return found
 
 
-def _is_same_host(address: str, host: str) -> bool:
-    return address == host or (ipaddress.ip_address(address).is_loopback and ipaddress.ip_address(host).is_loopback)
+def name_caller(state: EnvironmentState, service: str, host: str) -> str:
+    """Return who bypassed a proxy with a connection from ``host`` that has ended, or "" if it may have been allowed to."""
+    description = state.description
+    callers = [caller.name for caller in description.callers_of(service)]
+    if description.network is not None:
+        return next((spec.name for spec in state.members if spec.name in callers and spec.values["member.host"] == host), "")
+    # On loopback, all programs have the same address, and a closed socket has no owner.
+    return "" if description.all_proxies[service].direct or not callers else "a program"

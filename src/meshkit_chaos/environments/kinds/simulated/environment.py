@@ -12,6 +12,7 @@ from itertools import count
 from typing import Final, Literal
 
 import httpx2
+from msgspec import UNSET
 
 from meshkit_chaos.base.clock import Clock
 from meshkit_chaos.base.errors import EnvironmentProblem
@@ -22,7 +23,7 @@ from meshkit_chaos.environments.kinds.simulated.links import check_port_name
 from meshkit_chaos.environments.kinds.simulated.resources import request_delay_s, simulated_readings, write_delay_s
 from meshkit_chaos.environments.kinds.simulated.workload_store import MemberBehaviour, SimulatedClient, WorkloadStore
 from meshkit_chaos.environments.members.checks import run_check
-from meshkit_chaos.environments.protocol import WorkloadClient
+from meshkit_chaos.environments.protocol import RequestFilters, WorkloadClient
 from meshkit_chaos.environments.secrets.resolution import secret_reference
 from meshkit_chaos.environments.templates import render, render_check
 from meshkit_chaos.faults import (
@@ -48,7 +49,7 @@ from meshkit_chaos.scenario.lint.template_names import address_templates
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 from meshkit_chaos.slo.probe import BuiltInCheck, may_be_load_balanced
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.verdict.journal.events import MemberUp, RequestsCounted
+from meshkit_chaos.verdict.journal.events import MemberUp, RequestsCounted, SelectedRequests
 from meshkit_chaos.verdict.journal.executables import SIMULATED
 
 _RESPONSE_TIME_S: Final = 0.001
@@ -269,12 +270,19 @@ class SimulatedEnvironment:
         """Return whether packets pass between a client and the port of a member that a check uses."""
         return self.mesh.links.are_connected(client, member, self._clock.monotonic_ns(), port=check_port_name(check))
 
-    async def count_requests(self) -> list[RequestsCounted]:
+    async def count_requests(self, filters: RequestFilters | None = None) -> list[RequestsCounted]:
         now = self._clock.monotonic_ns()
         self._proxy_requests += self._proxy_request_rate(now) * (now - self._counted_at) / 1e9
-        self._counted_at = now
+        self._counted_at, requests = now, round(self._proxy_requests)
         return [
-            RequestsCounted(service=service, at=now, requests=round(self._proxy_requests), closed_ns=0)
+            RequestsCounted(
+                service=service,
+                at=now,
+                requests=requests,
+                closed_ns=0,
+                selected=tuple(SelectedRequests(selection, requests) for selection in (filters or {}).get(service, ()))
+                or UNSET,
+            )
             for service in self._description.all_proxies
         ]
 

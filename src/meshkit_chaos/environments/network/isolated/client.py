@@ -25,6 +25,7 @@ from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.environments.commands.helper_timeouts import helper_timeout, wait_for_exit
 from meshkit_chaos.environments.network.isolated import enter, messages
 from meshkit_chaos.environments.network.isolated.messages import SwitchReady, hosts_file
+from meshkit_chaos.environments.network.own_traffic import OWN_TRAFFIC
 from meshkit_chaos.environments.network.tcp import connect
 from meshkit_chaos.environments.network.timeouts import pause_stopwatch
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
@@ -164,10 +165,12 @@ class IsolatedNetwork:
             raise ConnectionError(error.message) from None
         try:
             await asyncio.get_running_loop().sock_connect(sock, (self.addresses[name], port))
-            return await asyncio.open_connection(sock=sock)
+            reader, writer = await asyncio.open_connection(sock=sock)
         except BaseException:
             sock.close()
             raise
+        OWN_TRAFFIC.add(writer.transport)
+        return reader, writer
 
     async def open_socket(self, member: str, kind: messages.Transport = "tcp") -> socket.socket:
         """Return an unconnected socket inside a member's namespace. Raises EnvironmentProblem."""
