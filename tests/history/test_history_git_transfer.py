@@ -91,3 +91,13 @@ def test_nothing_is_force_pushed(remote):
     assert len(tips) == 4
     assert tips == on_server("rev-list", "chaos-history").split()
     assert not on_server("log", "--diff-filter=DMR", "chaos-history")
+
+
+def test_a_full_server_is_named_in_the_hint(remote, tmp_path):
+    """Neither the URL nor the permissions are to blame."""
+    (hook,) = (path / "pre-receive" for path in tmp_path.glob("*.git/hooks"))
+    hook.write_text("#!/bin/sh\nexec cat >/dev/full\n")
+    hook.chmod(0o755)
+    with pytest.raises(HistoryProblem) as raised:
+        add_files(remote, {"runs/a": b"a"})
+    assert "disk space" in raised.value.hint

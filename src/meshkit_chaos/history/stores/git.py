@@ -5,6 +5,7 @@ repository, only the remotes and authentication settings are read, and its work 
 HistoryProblem for a branch with other content, and for any git error, with git's own message.
 """
 
+import errno
 import hashlib
 import io
 import itertools
@@ -119,6 +120,8 @@ class BareRepository:
         If the checkout's authentication settings could not be read, the message includes why.
         """
         usual = "check the URL, the job's permissions (contents: write), and that the branch is not protected"
+        if any(os.strerror(code) in message for code in (errno.ENOSPC, errno.EDQUOT)):
+            usual = f"free some disk space, {'on the git server' if 'remote:' in message else f'in {self._folder}'}"
         auth_detail = f"; and in this checkout: {self._unread}" if self._unread else ""
         return HistoryProblem(
             f"{self._where} cannot be {action}: {message}{auth_detail}",
