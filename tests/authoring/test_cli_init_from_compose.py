@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from in_process_cli import command
 from meshkit_chaos.environments.kinds.compose.driver import _dry_run_state
 from meshkit_chaos.environments.kinds.compose.project.runner import ComposeProject
 from meshkit_chaos.scenario.input_files import load_environment_file, load_scenarios_alone
+from meshkit_chaos.scenario.lint.queries import only_checks_open_ports
 
 pytestmark = pytest.mark.skipif(not shutil.which("docker-compose"), reason="needs docker-compose 2 or later")
 WORD = "correct-horse"
@@ -113,6 +115,17 @@ def init(services: dict[str, object], *words: str):
     return command("init", "chaos", "--from=compose.yaml", *words)
 
 
+def assert_lints_once_completed(made: dict) -> None:
+    """Complete exactly the lines that ``init`` named, and assert that lint then finds nothing."""
+    file = Path("chaos/chaos-scenarios.yaml")
+    lines = file.read_text().split("\n")
+    for number in map(int, re.findall(r"chaos-scenarios.yaml:(\d+)", str(made["notes"]))):
+        lines[number - 1] = lines[number - 1].replace("tcp: {", "tcp: {expect: ok, ")
+    file.write_text("\n".join(lines))
+    linted = command("lint", *made["files"])
+    assert "0 errors, 0 warnings" in linted.err, linted.out
+
+
 @pytest.mark.parametrize("case", CASES)
 def test_members_ports_and_jobs_are_found(case: str) -> None:
     """The generated files pass lint, and no password is written or printed."""
@@ -122,8 +135,7 @@ def test_members_ports_and_jobs_are_found(case: str) -> None:
     assert made.data["jobs"] == jobs.split()
     assert WORD not in made.out + made.err + "".join(Path(file).read_text() for file in made.data["files"])
     assert bool(made.data["secrets"]) == bool(mesh and WORD in str(services))
-    linted = command("lint", *made.data["files"])
-    assert "0 errors, 0 warnings" in linted.err, linted.out
+    assert_lints_once_completed(made.data)
 
 
 WEB, DB = {"image": "shop:1", "expose": [8000]}, {"image": "postgres:15"}
@@ -163,7 +175,32 @@ def test_ordinary_projects_are_sorted(case: str) -> None:
     written = yaml.safe_load(Path("chaos/chaos-environment.yaml").read_text()).get("dependencies", ())
     assert [f"{one['name']}:{one['ports']['main']}" for one in written] == dependencies.split()
     assert [note.split()[0] for note in made["notes"] if "expose" in note] == unclear.split()
-    assert "0 errors, 0 warnings" in command("lint", *made["files"]).err
+    assert_lints_once_completed(made)
+
+
+@pytest.mark.parametrize(
+    ("checks", "incomplete"),
+    [
+        (("", ""), "api-killed web-killed"),
+        (("nc -z localhost 8000", "echo > /dev/tcp/localhost/8000"), "api-killed web-killed"),
+        (("shopctl ping", ""), "web-killed"),
+        (("shopctl ping", "curl -f localhost:8000/up"), ""),
+    ],
+)
+def test_a_check_that_only_connects_is_named(checks: tuple[str, str], incomplete: str) -> None:
+    """A health check counts for its own service, and only if it reads an answer."""
+    health = [{"healthcheck": {"test": check}} if check else {} for check in checks]
+    made = init({"api": WEB | health[0], "web": WEB | health[1]}, "--format=json").data
+    scenarios = load_scenarios_alone(Path("chaos/chaos-scenarios.yaml")).scenarios
+    assert [scenario.id for scenario in scenarios if only_checks_open_ports(scenario)] == incomplete.split()
+    assert command("lint", *made["files"]).out.count("MC142") >= len(incomplete.split())
+    assert_lints_once_completed(made)
+
+
+def test_a_service_that_names_the_host_gets_a_note() -> None:
+    """`plan` would otherwise be the first to ask for the key."""
+    made = init({"web": WEB | {"environment": {"DB": "host.docker.internal:5432"}}}, "--format=json").data
+    assert any("compose.host_ports" in note for note in made["notes"])
 
 
 def test_pack_is_adapted_to_the_size_and_timeout() -> None:
@@ -208,6 +245,7 @@ def test_profiles_and_chosen_members_are_recorded(monkeypatch: pytest.MonkeyPatc
         ({"a": {"image": "x", "profiles": ["ha"]}}, "", "COMPOSE_PROFILES"),
         ({"a": {"image": "x"}}, "", "expose"),
         ({"a": {"image": "x"}, "b": WEB}, "--member=a", "expose"),
+        ({"app": NO_PORT, "db": DB}, "", "--member db"),
         ({"a_1": {"image": "x"}, "a": {"image": "x", "scale": 2}}, "", "rename"),
         (CLUSTER, "--mesh=etcd", "--member"),
         (CLUSTER, "--mesh=redis-sentinel", "omit --mesh"),
@@ -251,7 +289,7 @@ def test_the_project_name_never_selects_the_teams_containers(monkeypatch: pytest
     monkeypatch.setenv("COMPOSE_PROJECT_NAME", "shop")
     named = {key: {"P": "${COMPOSE_PROJECT_NAME}"} for key in ("labels", "environment")}
     healer = {"image": "healer", "volumes": ["/var/run/docker.sock:/docker.sock"], **named}
-    assert init(several("r", 2, "redis:7", **named) | {"healer": healer}).code == 0
+    assert init(several("r", 2, "redis:7", **named) | {"healer": healer}, "--member=r1", "--member=r2").code == 0
     state = _dry_run_state(load_environment_file(Path("chaos/chaos-environment.yaml").resolve()), {})
     services = asyncio.run(ComposeProject(state).load_models())[0]["services"]
     assert services["r1"]["environment"]["P"] == "shop"

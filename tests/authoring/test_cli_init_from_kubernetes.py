@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -36,7 +37,7 @@ def example(path: str) -> list[dict]:
 
 
 def generate(folder: Path, *objects: dict, pack: str = "", members: tuple[str, ...] = ()) -> tuple[dict, Draft]:
-    """Return the environment and the draft for some objects, and assert that all files pass lint."""
+    """Return the environment and the draft for some objects, whose files must pass lint once the named lines are completed."""
     snapshot = Snapshot(
         namespace="shop",
         workloads=[one for one in objects if one["kind"] in {"Deployment", "StatefulSet"}],
@@ -46,6 +47,10 @@ def generate(folder: Path, *objects: dict, pack: str = "", members: tuple[str, .
     draft = generate_files(snapshot, pack=find_pack(pack) if pack else None, members=members, helper_image="helper:1")
     for name, text in draft.files.items():
         (folder / name).write_text(text)
+    lines = ["# the schema", *draft.files["chaos-scenarios.yaml"].split("\n")]
+    for number in map(int, re.findall(r"chaos-scenarios.yaml:(\d+)", str(draft.notes))):
+        lines[number - 1] = lines[number - 1].replace("tcp: {", "tcp: {expect: ok, ")
+    (folder / "chaos-scenarios.yaml").write_text("\n".join(lines))
     linted = command("lint", *(folder / name for name in draft.files))
     assert " 0 errors, 0 warnings" in f" {linted.out} {linted.err}", linted.out + linted.err
     assert draft.files[SCENARIOS].count("tags: [smoke]") == 1

@@ -7,7 +7,7 @@ from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, 
 from meshkit_chaos.authoring.from_compose.layout import guess_layout, server_of
 from meshkit_chaos.authoring.from_compose.pack_adaptation import ADAPTERS, add_pack
 from meshkit_chaos.authoring.from_compose.services import Service, read_project
-from meshkit_chaos.authoring.from_compose.starter_scenarios import add_starter_scenarios
+from meshkit_chaos.authoring.from_compose.starter_scenarios import add_starter_scenarios, mark_incomplete_probes
 from meshkit_chaos.authoring.packs import Pack
 from meshkit_chaos.base.errors import UsageError
 
@@ -26,6 +26,7 @@ def generate_files(compose_files: Sequence[Path], folder: Path, *, pack: Pack | 
         add_pack(draft, pack)
     else:
         add_starter_scenarios(draft)
+        mark_incomplete_probes(draft)
         fitting = find_fitting_packs(layout.members)
         draft.notes += (f"for ready-made scenarios, run `init` in another directory with --mesh {name}" for name in fitting)
     draft.files = {ENVIRONMENT_FILE: format_environment(draft, project, folder), **draft.files}

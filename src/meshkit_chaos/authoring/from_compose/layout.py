@@ -208,6 +208,7 @@ def guess_layout(services: Sequence[Service], *, servers: Collection[str], chose
         unclear = [one.name for one in candidates if not (find_port(one) or is_tool(one) or is_store(one))]
         if candidates and not members:
             raise _no_port_error([one.name for one in candidates])
+        _require_application_ports(members, [one for one in candidates if one.name in unclear])
     if not members:
         message = f"no service seems to run {' or '.join(servers) or 'a server'}; the services are {', '.join(names)}"
         raise UsageError(message, hint="name each member with --member SERVICE")
@@ -224,6 +225,16 @@ def guess_layout(services: Sequence[Service], *, servers: Collection[str], chose
         others=[one for one in rest if one not in dependencies],
         notes=tuple(f"{name} is not a member, because it shows no TCP port; if it has one, {_EXPOSE}" for name in unclear),
     )
+
+
+def _require_application_ports(members: Sequence[Service], portless: Sequence[Service]) -> None:
+    """Raise UsageError if stores would be the members only because the application shows no port."""
+    if any(not (is_store(member) or is_tool(member)) for member in members):
+        return
+    if overlooked := [service.name for service in _guess_members([*members, *portless]) if service in portless]:
+        error = _no_port_error(overlooked)
+        options = " ".join(f"--member {member.name}" for member in members)
+        raise UsageError(error.message, hint=f"{error.hint}; or, to test only what it uses, pass {options}")
 
 
 def _no_port_error(names: Sequence[str]) -> UsageError:

@@ -9,6 +9,7 @@ import re
 import subprocess
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,6 +17,7 @@ from meshkit_chaos.base.errors import EnvironmentProblem, UsageError
 from meshkit_chaos.environments.kinds.compose.engine.client import find_compose
 from meshkit_chaos.environments.kinds.compose.engine.containers import to_member_name
 from meshkit_chaos.environments.kinds.compose.project.model import parse_duration, replica_count
+from meshkit_chaos.environments.kinds.compose.survey.project import require_host_ports
 
 _CONFIG_SUFFIXES: Final = (".conf", ".cfg", ".yml", ".yaml", ".properties", ".sh")
 _MAX_CONFIG_CHARACTERS: Final = 256 * 1024
@@ -176,6 +178,7 @@ def read_project(given: Sequence[Path]) -> UserProject:
     notes = [f"{file} is included, as it is by `docker compose up`" for file in overrides]
     notes += [enable] if disabled else []
     notes += [f"these variables are not set, so they are empty: {unset}"] if unset else []
+    notes += (f"{problem.message}: {problem.hint}" for problem in islice(require_host_ports(model, ()), 1))
     texts = (file.read_bytes() for file in (*files, files[0].with_name(".env")) if file.is_file())
     if uses_working_directory := any(re.search(rb"\$\{?PWD\b", text) for text in texts):
         notes.append("PWD is fixed to the current directory, so that runs work from anywhere")

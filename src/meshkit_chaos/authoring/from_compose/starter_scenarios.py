@@ -1,12 +1,15 @@
 """Ports, a readiness check and the first scenario file for a system that has no pack."""
 
 import re
+from collections.abc import Collection
 from typing import Final
 
 from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, format_flow
 from meshkit_chaos.authoring.from_compose.layout import HEALTH_URL, container_names, find_port
 from meshkit_chaos.authoring.from_compose.services import Service
-from meshkit_chaos.scenario.input_files import SCENARIOS
+from meshkit_chaos.base.formatting import format_list
+from meshkit_chaos.scenario.input_files import SCENARIOS, parse_scenarios
+from meshkit_chaos.scenario.lint.queries import only_checks_open_ports
 
 _HEADER: Final = """\
 # First scenarios for your {system}. They only check that members {checked}.
@@ -49,13 +52,24 @@ _SCENARIO: Final = """
 
 
 def add_scenario_file(
-    draft: Draft, *, system: str, check: str, path: str, recover_s: int, ready_s: int, ready_lag_s: int = 0
+    draft: Draft,
+    *,
+    system: str,
+    check: str,
+    path: str,
+    answering: Collection[str],
+    recover_s: int,
+    ready_s: int,
+    ready_lag_s: int = 0,
 ) -> None:
     """Add scenarios that probe each member with ``check``, which is YAML. ``path`` is empty unless the check uses HTTP.
 
     ``ready_s`` is the time within which the platform must report a member as ready again, or 0 to ignore that status.
-    ``ready_lag_s`` is how long a health check can fail before that status changes.
+    ``ready_lag_s`` is how long a health check can fail before that status changes. ``answering`` are the members whose health
+    check reads an answer. Any other status must not make a scenario that only connects look like one that the gate accepts.
     """
+    has_status = {member.name for member in draft.layout.members if ready_s and (path or member.name in answering)}
+    ready_s = ready_s if has_status else 0
     respond = f"respond at {path}" if path else "accept connections"
     checked = f"{respond} and pass their health checks" if ready_s else respond
     draft.notes.append(f"the scenarios only check that members {checked}; add a probe for a real request to {SCENARIOS}")
@@ -71,39 +85,72 @@ def add_scenario_file(
         respond=respond,
     )
     text += _READY_INDICATOR if ready_s else ""
+    has_peers = len(container_names(draft.layout.members)) > 1
+    text += "".join(_OTHERS_INDICATOR.format(state=state) for state in limits if has_peers)
+    # The kernel accepts connections for a frozen process, so only a request can observe a pause.
+    faults = {"kill": "killed", "pause": "frozen"} if path else {"kill": "killed"}
+    scenarios = ""
+    for group, services in _group_members(draft).items():
+        own = limits if has_status.issuperset(service.name for service in services) else {"up": recover_s}
+        promise, requirements = _format_requirements(own, ready_lag_s=ready_lag_s, has_peers=has_peers)
+        if own != limits:
+            requirements = "    steady_state: {for: 3s, within: 60s, indicators: [all-up]}\n" + requirements
+        for fault, outcome in faults.items():
+            tags, names = "" if scenarios else "    tags: [smoke]\n", format_flow(container_names(services))
+            scenarios += _SCENARIO.format(group=group, outcome=outcome, promise=promise, tags=tags, fault=fault, names=names)
+            scenarios += requirements
+    draft.files[SCENARIOS] = f"{text}\nscenarios:{scenarios}"
+
+
+def _format_requirements(limits: dict[str, int], *, ready_lag_s: int, has_peers: bool) -> tuple[str, str]:
+    """Return the end of a scenario's title, and its objectives. ``limits`` has the seconds to be up and, perhaps, ready."""
     promise = "it is " + " and ".join(f"{state} within {limit}s" for state, limit in limits.items())
-    objectives = [f"{{recover: all-up, within: {recover_s}s}}"]
-    if ready_s:  # a short pause may end before the platform notices it
+    objectives = [f"{{recover: all-up, within: {limits['up']}s}}"]
+    if ready_s := limits.get("ready"):  # a short pause may end before the platform notices it
         onset = f", onset_within: {ready_s + ready_lag_s}s" if ready_lag_s else ""
         objectives.append(f"{{recover: all-ready, within: {ready_s}s{onset}, disturbance: optional}}")
     requirements = _format_list("objectives", objectives)
-    if len(container_names(draft.layout.members)) > 1:
-        text += "".join(_OTHERS_INDICATOR.format(state=state) for state in limits)
+    if has_peers:
         promise = f"all members but one stay up, and {promise}"
         requirements += _format_list("invariants", [f"{{always: others-{state}, tolerate: 5s}}" for state in limits])
-    # The kernel accepts connections for a frozen process, so only a request can observe a pause.
-    faults = {"kill": "killed", "pause": "frozen"} if path else {"kill": "killed"}
-    draft.files[SCENARIOS] = f"{text}\nscenarios:{_format_scenarios(draft, faults, promise, requirements)}"
+    return promise, requirements
 
 
 def _format_list(key: str, items: list[str]) -> str:
     return f"    {key}:\n" + "".join(f"      - {item}\n" for item in items)
 
 
-def _format_scenarios(draft: Draft, faults: dict[str, str], promise: str, requirements: str) -> str:
-    """Return one scenario for each fault and each group of members whose names differ only in a number."""
-    groups: dict[str, list[str]] = {}
+def _group_members(draft: Draft) -> dict[str, list[Service]]:
+    """Return the members in groups whose names differ only in a number."""
+    groups: dict[str, list[Service]] = {}
     for member in draft.layout.members:
-        groups.setdefault(member.name[:50].rstrip("-0123456789") or "member", []).extend(member.member_names)
-    text = ""
-    for group, names in groups.items():
-        for fault, outcome in faults.items():
-            tags = "" if text else "    tags: [smoke]\n"
-            text += _SCENARIO.format(
-                group=group, outcome=outcome, promise=promise, tags=tags, fault=fault, names=format_flow(names)
-            )
-            text += requirements
-    return text
+        groups.setdefault(member.name[:50].rstrip("-0123456789") or "member", []).append(member)
+    return groups
+
+
+_PORT_TEST: Final = re.compile(r"\b(nc|ncat|netcat)\b[^|;]* -\w*z|/dev/tcp/(?!.*\b(grep|read)\b)|^(true|exit 0)$")
+_CONNECT_LINE: Final = re.compile(r"^( +)tcp: ", re.MULTILINE)
+_COMPLETION: Final = "add `send` and `expect`, or use `http: {url: …}`"
+
+
+def reads_an_answer(health_check: str) -> bool:
+    """Return whether the command of a health check does more than connect to a port."""
+    return bool(health_check) and not _PORT_TEST.search(health_check)
+
+
+def mark_incomplete_probes(draft: Draft) -> None:
+    """Name the lines that the user must complete, if a scenario only connects. Call this when the file is finished."""
+    file = parse_scenarios(draft.files[SCENARIOS].encode(), path=SCENARIOS).value
+    if not (incomplete := [scenario.id for scenario in (file.scenarios if file else ()) if only_checks_open_ports(scenario)]):
+        return
+    comment = rf"\1# Complete this check, which only connects: {_COMPLETION}.\n\g<0>"
+    draft.files[SCENARIOS] = text = _CONNECT_LINE.sub(comment, draft.files[SCENARIOS])
+    lines = enumerate(text.split("\n"), 2)  # the comment that names the schema becomes the first line
+    places = (f"{SCENARIOS}:{number}" for number, line in lines if _CONNECT_LINE.match(line))
+    draft.notes.append(
+        f"complete {format_list(places)}: {_COMPLETION}; a check that only connects cannot open the release gate for "
+        f"{format_list(incomplete)}"
+    )
 
 
 _ADDRESS: Final = "${member.host}:${member.port.main}"
@@ -135,6 +182,7 @@ def add_starter_scenarios(draft: Draft) -> None:
         system="Compose project",
         check=f"{kind}: {format_flow(request)}",
         path=path,
+        answering=[member.name for member in members if reads_an_answer(member.health_check)],
         recover_s=_RECOVER_S,
         ready_s=0 if delay_s is None else _RECOVER_S + delay_s,
     )

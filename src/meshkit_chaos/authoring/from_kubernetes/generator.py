@@ -12,6 +12,7 @@ from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, 
 from meshkit_chaos.authoring.from_compose.generator import find_fitting_packs
 from meshkit_chaos.authoring.from_compose.layout import Layout, is_store, is_tool, server_of
 from meshkit_chaos.authoring.from_compose.pack_adaptation import ADAPTERS, rewrite
+from meshkit_chaos.authoring.from_compose.starter_scenarios import mark_incomplete_probes
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Container, Snapshot, read_containers, reference_of
 from meshkit_chaos.authoring.from_kubernetes.pack_adaptation import PACKS, adapt_pack
 from meshkit_chaos.authoring.from_kubernetes.starter_scenarios import add_starter_scenarios, distance_from_service, guess_port
@@ -57,6 +58,8 @@ def generate_files(snapshot: Snapshot, *, pack: Pack | None, members: Sequence[s
         draft.notes += (f"for ready-made scenarios, run `init` in another directory with --mesh {name}" for name in fitting)
     _set_time_limits(draft, [*chosen, *stores])
     _slow_down_probes(draft)
+    if pack is None:
+        mark_incomplete_probes(draft)
     draft.notes += dict.fromkeys(_describe_workloads(chosen))
     draft.notes.append(f"the nodes must be able to pull {helper_image}, which injects the faults (--helper-image)")
     environment = _format_environment(draft, snapshot, members=chosen, stores=stores, helper_image=helper_image)

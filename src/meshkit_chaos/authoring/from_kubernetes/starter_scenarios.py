@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from meshkit_chaos.authoring.from_compose.draft import Draft, format_flow
 from meshkit_chaos.authoring.from_compose.layout import container_names, find_port
-from meshkit_chaos.authoring.from_compose.starter_scenarios import add_scenario_file
+from meshkit_chaos.authoring.from_compose.starter_scenarios import add_scenario_file, reads_an_answer
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Container, Snapshot, reference_of
 from meshkit_chaos.environments.kinds.kubernetes.checks.problems import Strategy
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, dig, name_of
@@ -107,6 +107,7 @@ def add_starter_scenarios(draft: Draft, members: Sequence[Container], snapshot: 
         system="workload",
         check=format_flow(check)[1:-1],
         path=probe.get("path", ""),
+        answering=[member.name for member in members if _has_answering_probe(member)],
         recover_s=recover_s,
         ready_s=recover_s if has_probes else 0,
         ready_lag_s=max(_readiness_lag_s(member, copied=bool(probe)) for member in members),
@@ -122,6 +123,15 @@ def add_starter_scenarios(draft: Draft, members: Sequence[Container], snapshot: 
             _add_crash_scenario(draft, served, recover_s=recover_s)
         if is_deployment:
             _add_deployment_scenarios(draft, containers, checks, recover_s=recover_s)
+
+
+def _has_answering_probe(member: Container) -> bool:
+    """Return whether a pod becomes ready only after one of its containers has answered."""
+    specs = (*member.pod["spec"]["containers"], *member.pod["spec"].get("initContainers", ()))
+    probes = (spec[key] for spec in specs for key in ("readinessProbe", "startupProbe") if key in spec)
+    return any(
+        probe.keys() & {"httpGet", "grpc"} or reads_an_answer(" ".join(dig(probe, "exec.command", ()))) for probe in probes
+    )
 
 
 def _http_probe(member: Container) -> dict[str, Any]:

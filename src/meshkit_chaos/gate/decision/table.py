@@ -27,7 +27,9 @@ from meshkit_chaos.gate.regression.check import check_regression
 from meshkit_chaos.gate.regression.comparison import find_objective
 from meshkit_chaos.history.model import PastRun, PastScenario
 from meshkit_chaos.history.views.clusters import prefix_with_cluster
+from meshkit_chaos.scenario.lint.queries import only_checks_open_ports
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.probe import CONNECT_ONLY_HINT
 from meshkit_chaos.verdict.model import worst_verdict
 
 _NOT_PASSED: Final = ("fail", "inconclusive", "invalid", "not-run")
@@ -86,8 +88,13 @@ def _is_about_failure(outcome: Outcome) -> bool:
 def _check_slot(case: Case, slot: Slot, waivers: Waivers, *, may_be_stale: bool) -> Outcome | None:
     """Return why a slot has no sufficient pass."""
     own, needed = case.within(slot), max(case.requirement.runs, slot.defined.planned_runs if slot.defined else 1)
-    if not own:
-        found: Outcome | None = _explain_missing(case, slot)
+    if _only_checks_open_ports(case, slot, own):
+        sentence = "it only checks whether a port is open, which a service that fails every request also passes"
+        where = f"in {slot.defined.file}, " if slot.defined else ""
+        remedy = f"{where}{CONNECT_ONLY_HINT}; then merge that change, and test the new build"
+        found: Outcome | None = Outcome(code="no-objective", rule=3, sentence=sentence, remedy=remedy)
+    elif not own:
+        found = _explain_missing(case, slot)
     else:
         found = _check_clock(case, own[0]) or _check_misses(case, slot, waivers) or _check_announced(case, slot)
         found = found or _check_newest(own[0], waivers)
@@ -96,6 +103,14 @@ def _check_slot(case: Case, slot: Slot, waivers: Waivers, *, may_be_stale: bool)
         return None
     reruns = found.reruns or (() if found.remedy else (Rerun(slot, needed),))
     return replace(found, sentence=f"{slot}: {found.sentence}" if str(slot) else found.sentence, reruns=reruns)
+
+
+def _only_checks_open_ports(case: Case, slot: Slot, own: Sequence[Classified]) -> bool:
+    """Judge the scenario that ran last, or else the one that would run."""
+    scenario = slot.defined.scenario if slot.defined else None
+    if own and own[0].result.runs and (record := case.sources.records.recorded(own[0].result.invocation)):
+        scenario = record.scenarios.get(own[0].result.scenario, scenario)
+    return scenario is not None and only_checks_open_ports(scenario, case.requirement.objectives)
 
 
 def _explain_missing(case: Case, slot: Slot) -> Outcome:

@@ -1,6 +1,6 @@
 """Static analysis of PromQL queries: whether they parse, which probes they read, and matchers that can never match."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from msgspec import Struct
@@ -8,6 +8,7 @@ from msgspec import Struct
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment.target_labels import scrape_config_of
 from meshkit_chaos.scenario.lint.exported_series import ExportedSeries
+from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Band, Indicator, TcpCheck, promql
 from meshkit_chaos.slo.probe import PROBE_SERIES
@@ -83,6 +84,27 @@ def connect_only_probes(indicator: Indicator, indicators: Iterable[Indicator]) -
     except promql.PromQLError:
         return ()
     return tuple(name for name in names if any(_selects_probe(selector, name) for selector in selectors))
+
+
+def only_checks_open_ports(scenario: Scenario, objectives: Collection[str] = ()) -> bool:
+    """Return whether nothing that can fail a scenario reads an answer. A port can be open although every request fails.
+
+    ``objectives`` restricts the scenario to the objectives with these ids.
+    """
+    deciding = [one for one in scenario.objectives if not one.informational and (not objectives or one.id in objectives)]
+    if not deciding or not all(objective.on_indicator for objective in deciding):
+        return False
+    names = {*(objective.indicator for objective in deciding), *scenario.rollback.verify}
+    read = [indicator for indicator in scenario.indicators if indicator.name in names]
+    return bool(read) and all(_reads_only_open_ports(indicator, scenario.indicators) for indicator in read)
+
+
+def _reads_only_open_ports(indicator: Indicator, indicators: Sequence[Indicator]) -> bool:
+    if not (connecting := connect_only_probes(indicator, indicators)):
+        return False
+    query = promql.parse(indicator.query)
+    others = (one.probe.name for one in indicators if one.probe is not None and one.probe.name not in connecting)
+    return reads_only_probes(query, connecting) and not probes_read_by(query, others)
 
 
 def reads_only_probes(query: promql.Query, probes: Iterable[str]) -> bool:

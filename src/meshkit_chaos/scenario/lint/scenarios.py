@@ -13,7 +13,7 @@ from meshkit_chaos.scenario.builders.scenarios import ScenarioDraft, with_probe_
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.lint.checks import lint_check
 from meshkit_chaos.scenario.lint.objectives import lint_multiple_series, lint_objectives
-from meshkit_chaos.scenario.lint.queries import connect_only_probes
+from meshkit_chaos.scenario.lint.queries import connect_only_probes, only_checks_open_ports
 from meshkit_chaos.scenario.lint.similar_names import lint_name_spellings
 from meshkit_chaos.scenario.lint.steps import lint_role, lint_steps
 from meshkit_chaos.scenario.lint.workloads import lint_workload_objectives, report_risk
@@ -131,11 +131,14 @@ _STALLING_LEVERS: Final = frozenset({"pause", "limit-cpu", "limit-io"})
 
 
 def lint_connect_only(draft: ScenarioDraft) -> None:
-    """Warn about objectives that rely on a connect-only TCP probe while a fault freezes or slows a member.
+    """Warn about a scenario that only connects, and about objectives that do so while a fault freezes or slows a member.
 
-    Objectives that cover only the time before or after the faults are exempt.
+    Objectives that cover only the time before or after such a fault are exempt.
     """
     scenario = draft.scenario
+    if only_checks_open_ports(scenario):
+        message = f"{scenario.id} only checks whether a port is open, so its pass cannot open the release gate"
+        draft.at.child("objectives").report("MC142", message, hint=CONNECT_ONLY_HINT, severity="warning")
     steps = (placed.step for placed in draft.steps if isinstance(placed.step, FaultStep))
     fault = next((step.fault for step in steps if _stalls_a_member(step)), None)
     if fault is None:
