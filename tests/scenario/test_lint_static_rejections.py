@@ -35,7 +35,7 @@ CUSTOM_ACTIONS = """named_levers:
   moved: {do: [move], check: {command: [is-moved]}}
 """
 SCRAPED = "{promql: sum(is_leader), good: '== 1'}"
-PROBED = '{probe: {tcp: {address: "${member.host}:${member.port.client}"}}}'
+PROBED = '{probe: {tcp: {address: "${member.host}:${member.port.client}", expect: ok}}}'
 BLOCK = "{fault: port-blocked, target: {count: 1}, with: {port: PORT}, hold: 5s}"
 CUT = "{fault: partition, target: {count: 1}, with: {peers: PEER}, hold: 5s}"
 KILL = "{fault: kill, target: {count: 1}, hold: 5s}"

@@ -1,7 +1,7 @@
 # What YAML 1.2 allows: comments, anchors, several ways to write a text, yes and no as texts.
 version: 1
 indicators:
-  answers: {probe: {tcp: {address: "localhost:80"}}}
+  answers: {probe: {tcp: {address: "localhost:80", expect: ok}}}
 scenarios:
   - &first
     id: "yes"
