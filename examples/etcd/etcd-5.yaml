@@ -45,6 +45,7 @@ roles:
 metrics:
   url: http://${member.host}:${member.port.client}/metrics
   every: 500ms
+  page_age: 0s  # the exporter has no cache
   timeout: 500ms
   names:
     - etcd_server_has_leader

@@ -42,4 +42,5 @@ roles:
 metrics:
   url: http://${member.host}:${member.port.http}/metrics
   every: 100ms
+  page_age: 0s  # the exporter has no cache
   names: [lease_is_leader]

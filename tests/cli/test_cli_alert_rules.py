@@ -2,10 +2,15 @@
 
 import json
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from in_process_cli import command
+from msgspec import structs
+
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal.reader import read_record
 
 ENVIRONMENT = """version: 1
 name: lab
@@ -38,6 +43,8 @@ RULES = """groups:
 """
 RESOURCE = "kind: Service\n---\nkind: PrometheusRule\nspec:\n" + "".join(f"  {line}\n" for line in RULES.splitlines())
 MEMBER_DOWN = "{rules: rules.yaml, alert: MemberDown}"
+SILENT = "hold, pending: allowed"
+CHAIN = "".join(f"      - {{record: 'c:{number}', expr: 'c:{number + 1}'}}\n" for number in range(1200))
 WARNING = "      - {alert: MemberDown, expr: up == 0, for: 1d, labels: {severity: warning}}\n"
 
 
@@ -62,8 +69,54 @@ def run_verdict(*options):
 @pytest.mark.parametrize("rules", [RULES, RESOURCE, RULES.replace("\n", "\r\n").encode("utf-8-sig"), RULES.encode("utf-16")])
 def test_an_outage_shorter_than_the_for_clause_passes(rules):
     """The file can be a resource, and can be saved as on Windows."""
-    write(MEMBER_DOWN, rules=rules)
+    write(MEMBER_DOWN, rules=rules, phase=SILENT)
     assert run_verdict()[0] == 0
+
+
+def test_an_alert_that_is_pending_when_the_fault_ends_is_inconclusive():
+    """Lint warns about it. A run of a release without this rule keeps its pass."""
+    write(MEMBER_DOWN)
+    linted = command("lint", "chaos-scenarios.yaml")
+    assert (linted.code, "MC105" in linted.out + linted.err, run_verdict()[0]) == (0, True, 2)
+    record = read_record(Path("out/runs/killed/001"))
+    first = record.entries[0]
+    older = structs.replace(first.event, plan=structs.replace(first.event.plan, alerts_need_a_chance=False))
+    assert judge(replace(record, entries=(structs.replace(first, event=older), *record.entries[1:]))).verdict == "pass"
+
+
+@pytest.mark.parametrize(("files", "code"), [("rules.yaml", 2), ("[rules.yaml, recording.yaml]", 1)])
+def test_a_recorded_series_needs_its_rule_file(files, code):
+    """Without the file, `missing: skip` would keep the alert silent for ever, and lint warns."""
+    Path("recording.yaml").write_text("groups: [{name: r, rules: [{record: 'job:down', expr: sum(1 - up)}]}]")
+    rules = "groups: [{name: a, rules: [{alert: Down, expr: 'job:down > 0 and sum(up) > 0'}]}]"
+    write(f"{{rules: {files}, alert: Down, missing: skip}}", rules=rules)
+    linted = command("lint", "chaos-scenarios.yaml")
+    assert ("MC104" in linted.out + linted.err, run_verdict()[0]) == (code == 2, code)
+
+
+MODERN = """groups:
+  - name: first
+    query_offset: 0s
+    labels:
+    rules:
+      - record: member.up:max
+        expr: max by (instance) (up)
+        metadata: {type: gauge}
+      - &base {alert: Other, expr: up < 0, for: 1h, keep_firing_for: ~, labels: &common {team.name: a, severity: page}}
+      - <<: [{for: 2s}, *base]
+        alert: MemberDown
+        expr: '{"member.up:max"} == 0'
+        labels: {<<: *common, severity: ticket}
+  - name: second
+    rules: [{alert: MemberDown, expr: up < 0, labels: {<<: *common, severity: ticket}}]
+"""
+
+
+@pytest.mark.parametrize(("group", "code"), [("first", 1), ("second", 0)])
+def test_rule_files_are_read_as_prometheus_3_reads_them(group, code):
+    """They can have merge keys, nulls, metadata and quoted names. `group` selects among alerts with equal labels."""
+    write(f"{{rules: rules.yaml, alert: MemberDown, group: {group}, labels: {{team.name: a, severity: ticket}}}}", rules=MODERN)
+    assert run_verdict()[0] == code
 
 
 @pytest.mark.parametrize(
@@ -71,7 +124,7 @@ def test_an_outage_shorter_than_the_for_clause_passes(rules):
     [
         (MEMBER_DOWN, "12s", 1),
         ("{rules: rules.yaml, alert: MemberDown, for: 2s}", "5s", 1),
-        ("{alert: up == 0, for: 10s}", "5s", 0),
+        ("{alert: up == 0, for: 10s}", "5s", 2),
         ("{alert: 'sum(min_over_time(up[15s])) < 3', for: 10s}", "5s", 1),
         ("{alert: 'sum(min_over_time(up[10m])) < 3', for: 5m}", "5s", 2),
     ],
@@ -120,8 +173,12 @@ def test_a_query_that_could_not_have_seen_the_fault_does_not_pass(indicator, bas
         (MEMBER_DOWN, RULES.replace("for: 10s", "For: 10s"), "unknown field `For`"),
         (MEMBER_DOWN, RULES.replace("page", "'{{ $value }}'"), "restarts `for`"),
         ("{promql: sum(up), good: '> 0', for: 1m}", RULES, "`for` needs `alert`"),
+        (MEMBER_DOWN, RULES.replace("instance:up == 0", "c:0 == 0") + CHAIN, "in a chain"),
+        (MEMBER_DOWN, MODERN, '`group: "second"`'),
+        (MEMBER_DOWN, "groups: [{<<: text}]", "must merge mappings"),
+        (MEMBER_DOWN, "groups:\n  - a: b: c\n", "rules.yaml: line 2, column 9"),
     ],
-    ids=range(17),
+    ids=range(21),
 )
 def test_lint_names_what_is_wrong_with_a_rule(indicator, rules, message):
     """Each mistake gives one error."""
@@ -132,7 +189,9 @@ def test_lint_names_what_is_wrong_with_a_rule(indicator, rules, message):
 
 def test_labels_select_one_of_several_rules():
     """Rule files often have a warning and a page of one name."""
-    write("{rules: rules.yaml, alert: MemberDown, labels: {severity: warning}}", rules=RULES + WARNING, hold="12s")
+    write(
+        "{rules: rules.yaml, alert: MemberDown, labels: {severity: warning}}", rules=RULES + WARNING, hold="12s", phase=SILENT
+    )
     assert run_verdict()[0] == 0
 
 
@@ -146,10 +205,10 @@ def test_the_gate_reads_the_rule_of_the_protected_branch():
 
     subprocess.run(["git", "init", "-qb", "main"], check=True)
     assert command("init", "--simulated").code == 0
-    write(MEMBER_DOWN, hold="12s")
+    write(MEMBER_DOWN, hold="12s", phase=SILENT)
     commit()
     subprocess.run(["git", "checkout", "-qb", "weaker"], check=True)
-    write(MEMBER_DOWN, hold="12s", rules=RULES.replace("10s", "1m"))
+    write(MEMBER_DOWN, hold="12s", rules=RULES.replace("10s", "1m"), phase=SILENT)
     subject = f"--subject=commit={commit()}"
     assert run_verdict(subject, "--subject=branch=weaker")[0] == command("history", "import", "out").code == 0
     blocked = command("gate", "check", subject, "--policy-ref=main", "--history=chaos-history")

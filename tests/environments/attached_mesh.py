@@ -83,7 +83,7 @@ observe:
 lever_timeout: 3s
 lever_lag: 2s
 ready: {tcp: {address: "${member.host}:${member.port.http}"}, within: 10s}
-metrics: {url: "http://${member.host}:${member.port.http}/metrics", every: 500ms, timeout: 500ms, names: [mesh_alive]}
+metrics: {url: "http://${member.host}:${member.port.http}/metrics", every: 500ms, page_age: 0s, names: [mesh_alive]}
 """
 SCENARIOS = """version: 1
 environment: mesh.yaml

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gzip
 import ssl
 import subprocess
 import tracemalloc
@@ -66,9 +67,17 @@ def exchange(check, *responses, context=None, **options):
     return asyncio.run(main()), connections
 
 
+def encoded(encoding, body):
+    return b"HTTP/1.1 200 OK\r\nContent-Encoding: %s\r\nContent-Length: %d\r\n\r\n%s" % (encoding, len(body), body)
+
+
 @pytest.mark.parametrize(
     ("keys", "response", "succeeds"),
     [
+        ({"path": "a", "equals": 1}, encoded(b"gzip", gzip.compress(b'{"a": 1}', mtime=0)), True),
+        ({"path": "a", "equals": 1}, encoded(b"gzip", gzip.compress(b'{"a": 1}' + b" " * 2**21, mtime=0)), False),
+        ({"path": "a", "equals": 1}, encoded(b"gzip", b'{"a": 1}'), False),
+        ({}, encoded(b"br", b"unread"), True),
         ({}, OK, True),
         ({}, OK[:-1], False),
         ({}, OK.replace(b"200", b"503"), False),

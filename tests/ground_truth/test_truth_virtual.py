@@ -35,12 +35,12 @@ def test_verdicts_match_the_truth(seeds: range) -> None:
 
 
 FOUND_A_BUG = {
-    "a round that spans an undo": case_of(11030, close_calls=False),
-    "a stall that hides the end of a relapse": case_of(11906, close_calls=False),
-    "a relay that hangs in front of a slow member": case_of(6525, close_calls=False),
-    "old errors of a member that resumes": replace(case_of(14570, close_calls=False), counter="errors"),
-    "a stall that makes two faults begin together": case_of(9288),
-    "a relay whose hang ends between two pings": case_of(10203),
+    "a round that spans an undo": case_of(11030, close_calls=False, plain=True),
+    "a stall that hides the end of a relapse": case_of(11906, close_calls=False, plain=True),
+    "a relay that hangs in front of a slow member": case_of(6525, close_calls=False, plain=True),
+    "old errors of a member that resumes": replace(case_of(14570, close_calls=False, plain=True), counter="errors"),
+    "a stall that makes two faults begin together": case_of(9288, plain=True),
+    "a relay whose hang ends between two pings": case_of(10203, plain=True),
 }
 
 
@@ -65,6 +65,30 @@ def test_a_miss_that_exceeds_all_trouble_fails(seeds: Iterable[int]) -> None:
             tally.add(run_case(case, plan))
     assert not tally.wrong, str(tally)
     assert tally.counts["missed by more than the trouble"] >= 3, str(tally)
+
+
+@pytest.mark.parametrize("seeds", [(14, 20, 26, 28), pytest.param(range(60), marks=pytest.mark.nightly)], ids=["few", "all"])
+def test_a_miss_that_was_certain_before_the_run_ended_fails(seeds: Iterable[int]) -> None:
+    """Few random cases are cancelled after a clear miss, so these get a long outage and are cancelled late."""
+    tally = Tally()
+    for seed in seeds:
+        case = case_of(seed)
+        cancel = Trouble(kind="cancel", delay=Random(seed).uniform(20, 36) * case.period, length=0, members=(), size=0)
+        outage = Outage(anchor="injection", number=0, delay=0, length=42 * case.period, members=MEMBERS, hangs=False)
+        step = {"fault": "kill", "id": "a", "target": {"names": ["node-1"]}, "hold": 40 * case.period}
+        objectives = tuple({key: value for key, value in one.items() if key != "after"} for one in case.objectives)
+        case = replace(case, steps=(step,), objectives=objectives, troubles=(cancel,), outages=(outage,))
+        if plan := plan_of(case):
+            tally.add_cancelled(run_case(case, plan), run_case(case.uncancelled(), plan))
+    assert not tally.wrong, str(tally)
+    assert tally.counts["missed before the end"] > 0, str(tally)
+
+
+def test_a_revert_that_a_signal_brought_forward_proves_no_slow_recovery() -> None:
+    """The outage lasts for 4 s from the injection, so it would have ended soon after the planned revert."""
+    case, tally = case_of(303), Tally()
+    tally.add_cancelled(run_case(case, plan_of(case)), run_case(case.uncancelled(), plan_of(case)))
+    assert (tally.counts["cancelled"], tally.wrong) == (1, [])
 
 
 def test_the_oracle_shares_no_code_with_the_product() -> None:

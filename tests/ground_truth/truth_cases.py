@@ -59,6 +59,21 @@ class Trouble:
 
 
 @dataclass(frozen=True, kw_only=True)
+class Cache:
+    """The members reuse a metrics page for ``lasts``, and the environment declares a ``page_age`` of ``declared``.
+
+    With ``background``, a timer renews the page, and otherwise a request does. ``busy`` pages have a series that always moves,
+    and ``stamped`` pages have timestamps.
+    """
+
+    declared: float = 0
+    lasts: float = 0
+    background: bool = False
+    busy: bool = False
+    stamped: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
 class Case:
     """A ground-truth test case.
 
@@ -83,13 +98,14 @@ class Case:
     alert: bool = False
     rule_every: float = 0
     keep_alive: bool = True
+    cache: Cache = Cache()
 
     @property
     def period(self) -> float:
         """The sampling interval plus the time that one sample takes, which is the timeout where a member can hang."""
         hangs = any(outage.hangs for outage in self.outages) or '"fault": "pause"' in json.dumps(self.steps)
         scrapes = 2 if self.counter in {"progress", "throughput"} else 1  # it takes two to see that a counter stands still
-        return scrapes * self.interval + self.rule_every + (self.timeout if hangs else self.latency)
+        return scrapes * (self.interval + self.cache.declared) + self.rule_every + (self.timeout if hangs else self.latency)
 
     @property
     def trouble_time(self) -> float:
@@ -149,10 +165,13 @@ def _with_units(value: Any, key: str = "") -> Any:
     return f"{round(value * 100)}%" if key == "allowed" else value
 
 
-def case_of(seed: int, *, real: bool = False, close_calls: bool = True, real_interval: float = 0.2) -> Case:
+def case_of(
+    seed: int, *, real: bool = False, close_calls: bool = True, real_interval: float = 0.2, plain: bool = False
+) -> Case:
     """Generate the case for a seed.
 
     With ``real``, it is short, and the only tool failure is a stall, which SIGSTOP can cause. ``real_interval`` sets its pace.
+    A ``plain`` case has no cache, and is cancelled only as one of its troubles.
     """
     rng = Random(f"case/{seed}")
     source: Source = rng.choice(["scrape", "probe"] if real else ["scrape", "probe", "probe", "prometheus"])
@@ -163,7 +182,8 @@ def case_of(seed: int, *, real: bool = False, close_calls: bool = True, real_int
         timeout, latency = 4 * interval, 2.7 * interval
     hangs = rng.random() < 0.5
     rule_every = interval * Random(f"rule/{seed}").choice([0, 0, 0, 1, 1, 2, 3]) * (source == "prometheus")
-    unit = interval + rule_every + (timeout if hangs else latency)
+    cache = _cache(Random(f"cache/{seed}")) if source == "scrape" and not (real or plain) else Cache()
+    unit = interval + rule_every + cache.declared + (timeout if hangs else latency)
 
     def span(least: float, most: float) -> float:
         return round(rng.uniform(least, most) * unit, 3)
@@ -193,13 +213,9 @@ def case_of(seed: int, *, real: bool = False, close_calls: bool = True, real_int
                 size=rng.uniform(0.3, 1.6) * timeout,
             )
         )
-    if troubles and troubles[0].kind == "stall" and not real and Random(f"at once/{seed}").random() < 0.3:
-        troubles[0] = replace(troubles[0], delay=_DURING_THE_INJECTION)
-    other = Random(f"other trouble/{seed}")
-    if troubles and source == "prometheus" and other.random() < 0.4:
-        troubles[-1] = replace(troubles[-1], kind="server-stall", members=MEMBERS)
-    elif troubles and not real and other.random() < 0.1:
-        troubles[-1] = replace(troubles[-1], kind="cancel")
+    troubles = _with_rare_troubles(troubles, seed, source, real=real)
+    if not (troubles or real or plain) and Random(f"cancel/{seed}").random() < 0.15:
+        troubles = [Trouble(kind="cancel", delay=span(2, 12 + 10 * injections), length=0, members=MEMBERS, size=0)]
     case = Case(
         seed=seed,
         source=source,
@@ -216,8 +232,32 @@ def case_of(seed: int, *, real: bool = False, close_calls: bool = True, real_int
         troubles=tuple(troubles),
         alert=source != "probe" and not counter and Random(f"alert/{seed}").random() < 0.3,
         rule_every=rule_every,
+        cache=cache,
     )
     return _close_call(case, Random(f"near/{seed}")) if close_calls else case
+
+
+def _with_rare_troubles(troubles: list[Trouble], seed: int, source: Source, *, real: bool) -> list[Trouble]:
+    troubles = list(troubles)
+    if troubles and troubles[0].kind == "stall" and not real and Random(f"at once/{seed}").random() < 0.3:
+        troubles[0] = replace(troubles[0], delay=_DURING_THE_INJECTION)
+    other = Random(f"other trouble/{seed}")
+    if troubles and source == "prometheus" and other.random() < 0.4:
+        troubles[-1] = replace(troubles[-1], kind="server-stall", members=MEMBERS)
+    elif troubles and not real and other.random() < 0.1:
+        troubles[-1] = replace(troubles[-1], kind="cancel")
+    return troubles
+
+
+def _cache(rng: Random) -> Cache:
+    declared = rng.choice([0, 0, 0.5, 0.5, 0.5, 2])
+    return Cache(
+        declared=declared,
+        lasts=declared * rng.choice([0, 0.6, 1, rng.random()]),
+        background=rng.random() < 0.5,
+        busy=rng.random() < 0.5,
+        stamped=bool(declared) and rng.random() < 0.25,
+    )
 
 
 def _close_call(case: Case, rng: Random) -> Case:

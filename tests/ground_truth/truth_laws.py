@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import Any
 
 from truth_cases import Case
-from truth_oracle import Expected, Injection, Span, Truth, expected, merged, must_fail, needed_revert
+from truth_oracle import Expected, Injection, Span, Truth, expected, merged, missed_by, must_fail, needed_revert
 
 LEAST_DECIDED = 0.99
 
@@ -64,6 +64,7 @@ def truth_of(
         slack=slack,
         injecting=case.stop_time,
         counter=case.counter,
+        page_age=case.cache.declared,
     )
 
 
@@ -125,7 +126,9 @@ class Tally:
             self.wrong.append(f"seed {passed.case.seed}: a system that is never worse fails")
 
     def add_cancelled(self, cancelled: Result, planned: Result) -> None:
-        """A cancelled run never passes. It fails only if the run as planned, to its end, truly fails."""
+        """A cancelled run never passes. It fails only if the run as planned, to its end, truly fails, and does
+        fail if the miss was certain by then.
+        """
         if cancelled.verdict["outcome"] != "aborted":
             return
         self.counts["cancelled"] += 1
@@ -134,6 +137,14 @@ class Tally:
         for name, expectation in planned.expectations.items():
             if expectation.passes and (found := cancelled.finding(name))["verdict"] == "fail":
                 self.wrong.append(f"seed {planned.case.seed}: false fail of {name} in a cancelled run: {found['sentence']}")
+        case, truth = planned.case, planned.truth
+        if truth is None or case.troubles or ("hold" not in case.steps[0] and len(truth.injections) == 1):
+            return
+        ended = truth.injections[0].at + cancelled.case.troubles[0].delay
+        for objective in (one for one in case.objectives if missed_by(one, case.objectives, truth, ended)):
+            self.counts["missed before the end"] += 1
+            if (found := cancelled.finding(objective["id"]))["verdict"] != "fail":
+                self.wrong.append(f"seed {case.seed}: cancelling hid the miss of {objective['id']}: {found['sentence']}")
 
     def __str__(self) -> str:
         counts = ", ".join(f"{name}: {count}" for name, count in sorted(self.counts.items()))

@@ -39,6 +39,7 @@ class Truth:
     ``watched_until`` is the end of the settle phase, and ``ended`` the end of all sampling. ``period`` is the sampling interval
     plus the time that one sample takes. ``slack`` is the uncertainty in the time of an injection or undo, and ``injecting`` is
     how long an injection takes. ``counter`` names what a counter counts, and is empty for other indicators.
+    ``page_age`` is how old a metrics page is declared to be at most.
     """
 
     outages: tuple[Span, ...]
@@ -51,6 +52,7 @@ class Truth:
     slack: float
     injecting: float
     counter: str
+    page_age: float = 0
 
 
 @dataclass(frozen=True)
@@ -98,6 +100,14 @@ def must_fail(objective: Objective, others: Sequence[Objective], truth: Truth, t
         for _, origin, end, _ in _windows(objective, others, truth)
         for start, stop in shortened.outages
     )
+
+
+def missed_by(objective: Objective, others: Sequence[Objective], truth: Truth, instant: float) -> bool:
+    """Whether the planned run clearly misses the objective even if the system is healthy from ``instant`` on."""
+    if objective.get("allowed") and (objective["during"] != "hold" or len(truth.injections) > 1):
+        return False  # the plan does not fix the length of such a phase
+    before = tuple((start, min(end, instant)) for start, end in truth.outages if start < instant)
+    return must_fail(objective, others, replace(truth, outages=before), 0)
 
 
 def needed_revert(objective: Objective, others: Sequence[Objective], truth: Truth) -> bool:
@@ -268,7 +278,8 @@ def _stay(objective: Objective, truth: Truth) -> Expected:
     long_enough = min(end - start for start, end in spans) >= least + far
     robust = passes(strict, far) == passes(lenient, -far) == verdict
     seen = all(part == 0 or part >= least for part in parts)
-    return Expected(verdict, robust and long_enough and seen and (apart or not verdict))
+    may_hide = truth.page_age > max(strict, 0.5)  # an outage that is not tolerated fits between two pages
+    return Expected(verdict, robust and long_enough and seen and (not verdict or (apart and not may_hide)))
 
 
 def fewer_than(need: int, spans_by_member: Iterable[Sequence[Span]]) -> tuple[Span, ...]:

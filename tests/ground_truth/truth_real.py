@@ -129,7 +129,7 @@ def run_case(director: Director) -> Result | None:
         "version": 1,
         "name": "true-system",
         "ready": {"tcp": {"address": "${member.host}:${member.port.http}"}, "within": "60s"},
-        "metrics": {"url": f"{URL}/metrics", "every": f"{round(case.interval * 1000)}ms"},
+        "metrics": {"url": f"{URL}/metrics", "every": f"{round(case.interval * 1000)}ms", "page_age": "0s"},
     }
     (folder / "system.yaml").write_text(json.dumps(common | director.describe()))
     (folder / "chaos-scenarios.yaml").write_text(case.scenario_file("system.yaml"))

@@ -15,7 +15,7 @@ from truth_cases import MEMBERS, NEEDS, Case, Trouble, TroubleKind
 from truth_oracle import Injection, Span, fewer_than, merged, overlap
 
 from meshkit_chaos.environments.kinds.simulated.http import SimulatedHttpClient, cached_response
-from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualTimeLoop
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop
 from meshkit_chaos.environments.members.checks import run_check
 from meshkit_chaos.environments.network.timeouts import pause_stopwatch, register_relay
 from meshkit_chaos.environments.templates import render_check
@@ -33,6 +33,7 @@ class _Member:
     starts: int = 0
     up: bool = False
     frozen: bool = False
+    page_made: float = -math.inf
     away: list[Span] = field(default_factory=list)
     failing: list[Span] = field(default_factory=list)
     hanging: list[Span] = field(default_factory=list)
@@ -58,6 +59,7 @@ class TrueSystem:
 
     def __init__(self, case: Case, loop: VirtualTimeLoop) -> None:
         self.case, self._loop, self.now = case, loop, loop.time
+        self._clock = VirtualClock(loop)
         self.members_by_name = {name: _Member() for name in MEMBERS}
         self._client = SimulatedHttpClient(self._answer)
         self._times: dict[str, dict[str, float]] = {}
@@ -163,12 +165,23 @@ class TrueSystem:
         if end_of(member.away, instant) is not None and not member.frozen:
             raise httpx2.ConnectError("connection refused")
         if path == "/metrics":
-            text = "".join(f"{metric} {value}\n" for metric, value in self.page(name, instant).items())
-            answer = cached_response(200, "text/plain; version=0.0.4", text.encode())
+            answer = cached_response(200, "text/plain; version=0.0.4", self._served_page(name, instant).encode())
         else:
             answer = cached_response(200 if end_of(member.failing, instant) is None else 503, "", b"")
         await asyncio.sleep(self.case.latency - before)
         return answer
+
+    def _served_page(self, name: str, instant: float) -> str:
+        """The text of a member's metrics page, from its cache if that has not expired. A new process has an empty cache."""
+        cache, member = self.case.cache, self.members_by_name[name]
+        back = max((end for _, end in member.away if end <= instant), default=0)
+        if cache.background and cache.lasts:
+            member.page_made = max(back, instant - (instant + MEMBERS.index(name) * 0.37) % cache.lasts)
+        elif instant - member.page_made >= cache.lasts or member.page_made < max(member.start_times, default=0):
+            member.page_made = instant
+        series = self.page(name, member.page_made) | ({"uptime_seconds": member.page_made} if cache.busy else {})
+        made_ms = (self._clock.wall_ns() - round((self.now() - member.page_made) * 1e9)) // 10**6
+        return "".join(f"{metric} {value}{f' {made_ms}' * cache.stamped}\n" for metric, value in series.items())
 
     async def _reach(self, name: str) -> None:
         """Report to the stopwatch as the transports of the real kinds do."""

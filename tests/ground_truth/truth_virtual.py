@@ -32,9 +32,10 @@ _MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None  # a run syncs its j
 
 
 @cache
-def _environment(source: str, interval: float) -> EnvironmentDescription:
+def _environment(source: str, interval: float, page_age: float) -> EnvironmentDescription:
     every = f"{round(interval * 1000)}ms"
     prometheus = {"url": "http://prometheus.invalid", "every": every, "member_value": "${member.name}"}
+    scraped = {"url": f"{URL}/metrics", "every": every, "page_age": f"{round(page_age * 1000)}ms"}
     document = {
         "version": 1,
         "name": "true-system",
@@ -43,7 +44,7 @@ def _environment(source: str, interval: float) -> EnvironmentDescription:
         "ports": ["http"],
         "command": ["never-started"],
         "ready": {"http": {"url": f"{URL}/health"}, "within": "10m"},
-        "metrics": {"prometheus": prometheus} if source == "prometheus" else {"url": f"{URL}/metrics", "every": every},
+        "metrics": {"prometheus": prometheus} if source == "prometheus" else scraped,
     }
     loaded = load_environment(json.dumps(document).encode(), path="system.yaml")
     assert loaded.value is not None, loaded.problems
@@ -52,7 +53,7 @@ def _environment(source: str, interval: float) -> EnvironmentDescription:
 
 def plan_of(case: Case) -> Plan | None:
     """Return the plan of a case, or None if lint rejects the scenario, as it does for objectives that cannot fail."""
-    environment = _environment(case.source, case.interval)
+    environment = _environment(case.source, case.interval, case.cache.declared)
     text = case.scenario_file("system.yaml").replace('"timeout": "3600000ms"', '"timeout": "1h", "rollback": {"within": "10m"}')
     loaded = load_scenarios(text.encode(), path="case.yaml", environment=environment)
     if loaded.value is None:

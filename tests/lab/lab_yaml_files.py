@@ -74,7 +74,7 @@ roles:
       body: "{}"
       path: leader
       equals_path: header.member_id
-metrics: {url: "http://${member.host}:${member.port.client}/metrics", every: 500ms, timeout: 500ms}
+metrics: {url: "http://${member.host}:${member.port.client}/metrics", every: 500ms, timeout: 500ms, page_age: 0s}
 """
 
 SCENARIOS = """\

@@ -25,7 +25,7 @@ command:
 ready: {{http: {{url: "http://${{member.host}}:${{member.port.http}}/leader"}}, within: 20s}}
 roles:
   leader: {{http: {{url: "http://${{member.host}}:${{member.port.http}}/leader", path: leads, equals: true}}}}
-metrics: {{url: "http://${{member.host}}:${{member.port.http}}/metrics", every: 100ms, timeout: 100ms}}
+metrics: {{url: "http://${{member.host}}:${{member.port.http}}/metrics", every: 100ms, timeout: 100ms, page_age: 0s}}
 """
 
 _SCENARIOS: Final = """\

@@ -136,3 +136,12 @@ def test_invalid_process_selector_is_a_lint_error(given: str) -> None:
     text = scenario_file_text(scenario_text(steps=f"[{{fault: kill, target: {{}}, with: {given}, hold: 1s}}]"))
     problems = load_scenarios(text.encode(), path="chaos-scenarios.yaml").problems
     assert [problem.rule for problem in problems if problem.severity == "error"] == ["MC117"]
+
+
+def test_an_action_on_a_stopped_member_takes_effect(tmp_path: Path) -> None:
+    """Its own check decides, so that a scenario can wipe or restore the files of a member that is down."""
+    steps = (
+        "{fault: kill, id: down, target: {names: [node-2]}}, {fault: act, id: it, target: {names: [node-2]}, "
+        "with: {name: switchover}}, {wait: 6s}, {revert: down}"
+    )
+    assert run(tmp_path, steps).said("fault-bit-it") == "act (it) took effect on node-2"

@@ -240,3 +240,10 @@ def test_an_interruption_is_not_blamed_on_the_machine(tmp_path: Path, number: si
     assert ran.verdict.verdict != "pass"
     assert "short of" in ran.said(MACHINE_RESOURCES_ID)
     assert "less busy" not in find_run_hint(ran.verdict)
+
+
+@pytest.mark.parametrize(("bad", "is_blamed"), [((-99.0, 99.0), False), ((0.3, 0.7), True)])
+def test_a_baseline_that_is_never_good_is_not_blamed_on_the_machine(tmp_path: Path, bad, is_blamed: bool) -> None:
+    """Load can interrupt a steady state, but members that answer promptly and always wrongly have another problem."""
+    ran = run_under_load(tmp_path / "run", BY_OTHERS, spell=ALWAYS, bad=bad)
+    assert (ran.verdict.verdict, "less busy" in find_run_hint(ran.verdict)) == ("invalid", is_blamed)

@@ -17,11 +17,14 @@ from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.redaction.redactor import Redactor
 from meshkit_chaos.gate.decision.strictness import find_relaxations
 from meshkit_chaos.report.charts.request_load import load_plots
+from meshkit_chaos.run.campaign import choose_next_run
 from meshkit_chaos.run.workloads.load import RunningLoad
 from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.scenario.model import Repeats
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.slo import Duration, HttpCheck
 from meshkit_chaos.slo.workload import Reply, RequestLoad, Workload
+from meshkit_chaos.verdict import evaluation
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.reader import read_record
 from meshkit_chaos.verdict.journal.record import Cause, fault_windows
@@ -148,11 +151,27 @@ def test_a_fault_that_lasted_too_long_does_not_explain_the_first_error(record, f
     assert judge(record, {"failed": failed}, ERROR, ERROR, causes=(overrun,)).verdict == verdict
 
 
-@pytest.mark.parametrize(("limits", "verdict"), [({"failed": 0}, "fail"), ({"failed": "1%"}, "inconclusive")])
-def test_a_run_that_ended_early_proves_only_a_count(record, limits, verdict):
-    """Later requests could have lowered a share. Without failures, it does not pass either."""
-    cut = cut_at(record, fault_windows(record)[0].revert_intended + 5 * MS)
-    assert (judge(cut, limits, *[ERROR] * 3).verdict, judge(cut, limits).verdict) == (verdict, "inconclusive")
+@pytest.mark.parametrize(
+    ("limits", "bad", "verdict", "following"),
+    [
+        ({"failed": 0}, [ERROR], "fail", "stop"),
+        ({"failed": "10%"}, [ERROR] * 30, "fail", "stop"),
+        ({"latency": "300ms", "percentile": 90}, [SLOW] * 30, "fail", "stop"),
+        ({"failed": "10%"}, [ERROR] * 20, "inconclusive", "stop"),
+        ({"latency": "300ms", "percentile": 90}, [SLOW] * 20, "inconclusive", "stop"),
+        ({"failed": "10%"}, [], "inconclusive", "retry"),
+    ],
+)
+def test_a_run_that_ended_early_fails_if_the_rest_could_not_have_helped(record, limits, bad, verdict, following):
+    """The runner dies after 100 of the hold's 200 requests. A share that is over its limit so far is never retried."""
+    scenario = build_scenario(limits | {"during": "hold"})
+    cut = cut_at(record, fault_windows(record)[0].intended + 2000 * MS)
+    sent = requests_of(cut, scenario.objectives[0])
+    changed = [LoadRequest(one.start, outcome, "why", took * MS, 0) for one, (outcome, took, _) in zip(sent, bad, strict=False)]
+    cut = replace(cut, requests={"traffic": [*changed, *sent[len(changed) :]]})
+    found = judge_serve(cut, scenario.objectives[0])
+    run = structs.replace(evaluation.judge(cut), findings=(found,), verdict=found.verdict, busy=True, environment="clean")
+    assert (found.verdict, choose_next_run(Repeats(), [run], retries=2, had_neighbours=True)) == (verdict, following)
 
 
 def test_the_hold_includes_the_requests_that_the_injection_met(record):

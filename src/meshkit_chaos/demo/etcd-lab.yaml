@@ -52,6 +52,7 @@ roles:
 metrics:
   url: http://${member.host}:${member.port.client}/metrics
   every: 200ms
+  page_age: 0s  # the exporter has no cache
   names:
     - etcd_server_has_leader
     - etcd_server_is_leader

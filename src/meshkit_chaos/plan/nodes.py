@@ -101,6 +101,8 @@ class Plan(Struct, frozen=True, kw_only=True):
     """The complete, frozen plan of one run.
 
     * ``sample_lag``: how late a sample may become known. It is zero if this tool scrapes the members.
+    * ``page_age``: how old a scraped page may be, because exporters cache. It is zero in the plans of older releases.
+    * ``alerts_need_a_chance``: an alert that could not have fired does not pass. It is false in the plans of older releases.
     * ``limit``: the deadline of the whole run, from the start of deployment, which the watchdog enforces.
     * ``moment``: the injection offset, a delay after the baseline within the scenario's ``spread``. The steady state is still
       checked during it.
@@ -119,6 +121,8 @@ class Plan(Struct, frozen=True, kw_only=True):
     sample_lag: Duration = Duration(0)
     moment: Duration = Duration(0)
     aimed: bool = False
+    page_age: Duration = Duration(0)
+    alerts_need_a_chance: bool = False
 
     @property
     def quiet(self) -> bool:

@@ -2,6 +2,8 @@
 
 from typing import Final, assert_never
 
+from msgspec import UNSET
+
 from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.faults.builtin.upgrade import is_done_by_controller
 from meshkit_chaos.faults.guards import PLUGIN_BUG
@@ -21,7 +23,7 @@ from meshkit_chaos.plan.nodes import (
 )
 from meshkit_chaos.plan.targets import blast_limit
 from meshkit_chaos.plan.upgrades import RESTORED_MEMBER_WATCH, RESTORED_SYSTEM_WATCH, has_upgrade, readiness_limit
-from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import DEFAULT_PAGE_AGE, EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.model import MembersPrerequisite, Scenario
 from meshkit_chaos.slo import Duration
@@ -85,7 +87,17 @@ def make_plan(
         if has_faults
         else Duration(0),
         aimed=has_faults and moment is not None,
+        page_age=page_age(environment),
+        alerts_need_a_chance=True,
     )
+
+
+def page_age(environment: EnvironmentDescription) -> Duration:
+    """Return how old a page may be when this tool scrapes it. Simulated members have no cache."""
+    metrics = environment.metrics
+    if kind_of(environment).virtual or (metrics is not None and metrics.external is not None):
+        return Duration(0)
+    return DEFAULT_PAGE_AGE if metrics is None or metrics.page_age is UNSET else metrics.page_age
 
 
 def _max_run_duration(scenario: Scenario, environment: EnvironmentDescription, *, injections: int) -> Duration:
@@ -97,10 +109,10 @@ def _max_run_duration(scenario: Scenario, environment: EnvironmentDescription, *
         for prerequisite in scenario.prerequisites
         if not isinstance(prerequisite, MembersPrerequisite)
     ]
-    before = sum(waits, _max_action_time(environment) + STEADY_STATE_TIMEOUT + lag * 3 + slowness * 3)
+    before = sum(waits, max_action_time(environment) + STEADY_STATE_TIMEOUT + lag * 3 + slowness * 3)
     before += kind_of(environment).extra_deploy_time(environment)
     if has_upgrade(scenario):  # a persistent system gets its first version back, one member at a time
-        before += _max_action_time(environment) * (len(environment.members) + 2) + scenario.rollback.within * 2
+        before += max_action_time(environment) * (len(environment.members) + 2) + scenario.rollback.within * 2
         before += RESTORED_MEMBER_WATCH * len(environment.members) + RESTORED_SYSTEM_WATCH
         before += readiness_limit(scenario, environment)
     return before + scenario.timeout + scenario.rollback.within * (injections + 1) + _LEVER_TIMEOUT * 2
@@ -112,7 +124,7 @@ def _slow_server_allowance(environment: EnvironmentDescription) -> Duration:
     return external.slow_response_allowance if external is not None else Duration(0)
 
 
-def _max_action_time(environment: EnvironmentDescription) -> Duration:
+def max_action_time(environment: EnvironmentDescription) -> Duration:
     """Return how long stopping and starting members may take, including remote commands and membership changes."""
     remote_time = environment.lever_timeout * 3 * len(environment.members) if kind_of(environment).remote else Duration(0)
     membership_time = environment.membership.within if environment.membership else Duration(0)
@@ -141,7 +153,7 @@ def with_deadlines(nodes: tuple[Node, ...], scenario: Scenario, environment: Env
 
 def _worst_case_times(nodes: tuple[Node, ...], environment: EnvironmentDescription) -> tuple[dict[str, int], dict[str, int]]:
     """Return the start and end time (ns) of each node if every node takes as long as it may."""
-    action_ns = _max_action_time(environment).ns
+    action_ns = max_action_time(environment).ns
     starts: dict[str, int] = {}
     ends: dict[str, int] = {}
     for node in nodes:  # nodes are in dependency order

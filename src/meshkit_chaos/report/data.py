@@ -117,4 +117,4 @@ def _align_for_plot(points: tuple[IndicatorPoint, ...], indicator: Indicator) ->
     """
     if indicator.kind == "state":
         return points
-    return tuple(replace(point, tick=point.start) for point in points)
+    return tuple(replace(point, tick=point.requested) for point in points)

@@ -58,7 +58,7 @@ def choose_next_run(
     """Return what follows a scenario's runs so far. A retry has the seed, and so the injection offset, of the last run.
 
     ``retries`` limits how many undecided runs are replaced. The passes that clear an excused miss do not count towards it.
-    A run that ``had_neighbours`` on a busy machine is replaced whatever left it undecided: the load was our own.
+    A run that ``had_neighbours`` on a busy machine is replaced unless it saw a miss, because the load was our own.
     """
     if decide_scenario(repeats, runs)[0].state == "decided":
         return "stop"
@@ -66,7 +66,7 @@ def choose_next_run(
     if last.verdict in ("pass", "fail"):
         should_retry = retries > 0 and (last.moment or 0) in offsets_to_clear(runs)
     else:
-        is_crowded = had_neighbours and bool(last.busy) and all(finding.verdict != "fail" for finding in last.findings)
+        is_crowded = had_neighbours and bool(last.busy) and not _saw_a_miss(last)
         should_retry = undecided <= retries and (is_crowded or may_be_retried(last))
     if should_retry and last.environment != "dirty":
         return "retry"
@@ -83,6 +83,18 @@ def without_objectives(run: Verdict, names: Collection[str]) -> Verdict:
         return run
     verdict = worst_verdict(finding.verdict for finding in findings if not finding.informational)
     return structs.replace(run, findings=findings, verdict=verdict)
+
+
+def _saw_a_miss(run: Verdict) -> bool:
+    """Return whether an undecided run has a failure, or was over the limit of a share when it ended early."""
+    over_so_far = (
+        finding.verdict == "inconclusive"
+        and (finding.share or finding.requests)
+        and not (finding.excused or finding.lacks_evidence)
+        for finding in run.findings
+        if run.outcome != "completed" and not finding.informational
+    )
+    return any(finding.verdict == "fail" for finding in run.findings) or any(over_so_far)
 
 
 def may_be_retried(run: Verdict) -> bool:

@@ -95,7 +95,7 @@ def load_scenarios(
         scenarios=scenarios,
         was={draft.scenario.id: draft.text.was for draft in drafts if draft.text.was},
         indicators=indicators,
-        rule_files=tuple(dict.fromkeys(_beside(path, text.rules) for text in written.values() if text.rules)),
+        rule_files=tuple(dict.fromkeys(_beside(path, file) for text in written.values() for file in text.rules or ())),
         good_when_down=tuple(name for name, text in written.items() if text.good_when_down),
     )
     return make_load_result(value, problems)

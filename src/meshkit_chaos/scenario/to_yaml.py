@@ -264,6 +264,7 @@ def _dump_objective(objective: Objective) -> YamlMapping:
             keys |= _omit_default(UNSET, failed=failed, latency=latency, percentile=objective.percentile)
         case _:
             assert_never(objective.form)
+    keys |= _omit_default(UNSET, pending=objective.pending)
     return keys | _omit_default(False, informational=objective.informational)
 
 

@@ -16,6 +16,12 @@ Form = Literal["converge", "recover", "stay", "always", "consistent", "serve", "
 PhaseName = Literal["deploy", "prerequisites", "baseline", "inject", "hold", "revert", "settle", "verify", "teardown"]
 
 
+PENDING_HINT: Final = (
+    "hold the fault for longer, or give the indicator a shorter `for`; if the alert is meant to stay silent through a short "
+    "fault, add `pending: allowed` to the objective"
+)
+
+
 class Indicator(Struct, frozen=True, kw_only=True):
     """A service level indicator (SLI): a PromQL query that returns one number, and its threshold.
 
@@ -82,6 +88,8 @@ class Objective(Struct, frozen=True, kw_only=True):
     * ``serve``: of the requests that the load ``indicator`` sends in the phase ``during`` (default: the whole run), at most
       ``failed_count`` or ``failed_share`` may fail, and ``percentile`` percent must succeed within ``latency``.
     * ``amplification``: after the first injection, the proxy of ``indicator`` may get ``factor`` times its earlier rate.
+
+    With ``pending``, an alert may still be pending when a fault ends.
     """
 
     id: str
@@ -102,6 +110,7 @@ class Objective(Struct, frozen=True, kw_only=True):
     latency: Duration | UnsetType = UNSET
     percentile: float | UnsetType = UNSET
     factor: float | UnsetType = UNSET
+    pending: Literal["allowed"] | UnsetType = UNSET
 
     @property
     def type(self) -> ObjectiveType:

@@ -35,6 +35,7 @@ from meshkit_chaos.verdict.validity.earlier_failures import keep_earlier_failure
 from meshkit_chaos.verdict.validity.environment import TORN_DOWN_HINT, determine_environment_state, judge_environment
 from meshkit_chaos.verdict.validity.failed_starts import judge_failed_starts
 from meshkit_chaos.verdict.validity.fault_free import FAULT_FREE_ID, is_fault_free, judge_control_run, judge_fault_free_run
+from meshkit_chaos.verdict.validity.machine_blame import withdraw_implausible_blame
 from meshkit_chaos.verdict.validity.machine_load import MACHINE_RESOURCES_ID, judge_machine_resources, was_busy
 
 FindingSource = Callable[[], Iterable[Finding]]
@@ -56,6 +57,7 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
     evaluate = partial(_collect_findings, scenario=chosen)
     machine = _run_guarded(MACHINE_RESOURCES_ID, "assumption", partial(judge_machine_resources, measured))
     findings = (*keep_earlier_failures(measured, tuple(evaluate(measured)), evaluate), *machine)
+    findings = withdraw_implausible_blame(measured, findings)
     findings = findings if measured is record else _update_after_recovery(findings, record)
     return Verdict(
         run=started.run,

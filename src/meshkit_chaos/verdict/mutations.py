@@ -167,7 +167,7 @@ def _make_bad(record: Record, indicator: Indicator, period: _Period) -> Record:
     changed = record
     for distortion in _candidate_distortions(record, indicator, period):
         changed = _distort_record(record, indicator, period, distortion)
-        states = [point.state for point in series_of(changed, indicator) if period.begin <= point.start < period.end]
+        states = [point.state for point in series_of(changed, indicator) if period.begin <= point.requested < period.end]
         if states and states[-1] == "bad" and states.count("good") <= _MAX_GOOD_SHARE * len(states):
             return changed
         if fallback is None and states and states[-1] == "good":

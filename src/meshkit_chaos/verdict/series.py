@@ -22,6 +22,7 @@ from meshkit_chaos.verdict.indicators import (
     describe_unrecorded,
     probes_by_name,
 )
+from meshkit_chaos.verdict.indicators.cached_pages import discount_cache_effects
 from meshkit_chaos.verdict.indicators.pending_alerts import settle_pending
 from meshkit_chaos.verdict.indicators.tracker import unknown_point
 from meshkit_chaos.verdict.journal import events as ev
@@ -60,9 +61,10 @@ def _compute_series(record: Record, indicator: Indicator) -> tuple[IndicatorPoin
     if reason := _describe_unrecorded(record, indicator):
         return tuple(unknown_point(round_, reason) for round_ in rounds)
     facts = JournalFacts(record.entries)
-    points = (tracker.at(record.samples, round_, facts) for round_ in rounds)
-    settled = settle_pending([point for point in points if point is not None], indicator)
-    return tuple(_mask_if_excused(record, point) for point in settled)
+    points = [point for round_ in rounds if (point := tracker.at(record.samples, round_, facts)) is not None]
+    if indicator.kind == "state" and not indicator.pending_for and any(point.cached for point in points):
+        points = discount_cache_effects(points, parse(indicator.query), record.samples)
+    return tuple(_mask_if_excused(record, point) for point in settle_pending(points, indicator))
 
 
 def _mask_if_excused(record: Record, point: IndicatorPoint) -> IndicatorPoint:
@@ -124,7 +126,12 @@ def to_readings(points: tuple[IndicatorPoint, ...], band: Band) -> tuple[Reading
     """
     return tuple(
         Reading(
-            tick=point.tick, start=point.start, end=point.end, state=point.state, beyond=distance_outside(band, point.value)
+            tick=point.tick,
+            start=point.start,
+            end=point.end,
+            state=point.state,
+            beyond=distance_outside(band, point.value),
+            cached=point.cached,
         )
         for point in points
     )
@@ -139,7 +146,7 @@ def distance_outside(band: Band, value: float | None) -> float:
     return abs(value - band.value)
 
 
-def describe_bad_values(points: Iterable[IndicatorPoint], indicator: Indicator) -> str:
+def describe_bad_values(record: Record, points: Iterable[IndicatorPoint], indicator: Indicator) -> str:
     """Describe an indicator's bad values, such as ``one-leader was 0, then 2 (expected == 1)``.
 
     This distinguishes a missing leader from a second one.
@@ -148,6 +155,9 @@ def describe_bad_values(points: Iterable[IndicatorPoint], indicator: Indicator) 
     if not bad or indicator.kind == "event":
         return ""
     reasons = [point.reason for point in bad if point.reason]
+    if not reasons and not indicator.alert:
+        tracker, facts = IndicatorTracker(indicator, _collect_probes(record, indicator)), JournalFacts(record.entries)
+        reasons = [named for point in (bad[0], bad[-1]) if (named := tracker.name_culprits(record.samples, point, facts))]
     reason = "; and at the end ".join(dict.fromkeys((*reasons[:1], *reasons[-1:])))
     if indicator.alert:
         return f"{indicator.name}: {_describe_fired_series(reasons)}"

@@ -173,9 +173,16 @@ def test_reads_openmetrics() -> None:
     assert parse_page(OPENMETRICS_PAGE.encode(), ALL).problems
 
 
+@pytest.mark.parametrize("series", ["calls_seconds_count", 'queue_depth{a="b"}', '{"queue.depth","a.b"="c"}'])
+def test_any_series_may_have_an_exemplar(series: str) -> None:
+    """Prometheus has accepted that since version 2.43, and Micrometer writes exemplars on ``_count``."""
+    parsed = parse_page(f'{series} 7 # {{"trace.id"="4bf9"}} 0.004 1700000000.123\n# EOF\n'.encode(), ALL, openmetrics=True)
+    assert (parsed.problems, [value for _, value in parsed.samples], parsed.instants) == ((), [7.0], {})
+
+
 @pytest.mark.parametrize(
     "line",
-    ["m  1", " m 1", "m 1 ", 'm{a="b",} 1', 'm{ a="b"} 1', "# a remark", "", "# UNIT m s", "m 1 NaN", "m 5 # {} 1", "# EOF"],
+    ["m  1", " m 1", "m 1 ", 'm{a="b",} 1', 'm{ a="b"} 1', "# a remark", "", "# UNIT m s", "m 1 NaN", "m 5 # {}", "# EOF"],
 )
 def test_openmetrics_is_strict(line: str) -> None:
     """OpenMetrics parsing rejects deviations that the plain format tolerates, as Prometheus does."""

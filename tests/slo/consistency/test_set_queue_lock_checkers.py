@@ -17,7 +17,13 @@ def summarise(text, model):
         ("0 add 1; 0 add 2; 0 add 3; 1 read [2]", {"lost": 2}),
         ("0 add 1; 1 read null", {"lost": 1}),
         ("0 add 1; 0 add? 2; 1 add? 3; 2 read [1,3]", "pass"),
-        ("0 add 1; 0 add? 2; 2 read [1,2]; 2 read [1]", "pass"),
+        ("0 add 1; 0 add? 2; 2 read [1,2]; 2 read [1]", {"lost": 1}),
+        ("0 add? 2; 2 read [2]; 1 add 1; 2 read []", {"lost": 2}),
+        ("0 add? 2; 2 read [2]; 2 read []", {"lost": 1}),
+        ("0 add 1; 0 add? 2; 2 read [1,2]; 2 read [1]; 2 read [1,2]", "pass"),
+        ("0 add 1; 0 add? 2; 1 invoke read; 2 invoke read; 1 ok read [1,2]; 2 ok read [1]", "pass"),
+        ("0 add 1; 0 add 2; 1 read [1,2,1]", {"duplicated": 1}),
+        ("0 add? 1; 0 add 1; 1 read [1,1]", "pass"),
         ("0 add 1; 1 read []; 1 read [1]", "pass"),
         ("0 add 1; 1 read [1]; 1 read []", {"lost": 1}),
         ("0 add 1; 1 invoke read; 2 invoke read; 1 ok read []; 2 ok read [1]", "inconclusive"),
@@ -32,7 +38,7 @@ def summarise(text, model):
     ],
 )
 def test_set(text, expected):
-    """Only an acknowledged write that a later final read lacks is lost."""
+    """A value is lost if it was acknowledged or read, and a later final read lacks it."""
     assert summarise(text, "set") == expected
 
 

@@ -5,6 +5,7 @@ A load sends the same request thousands of times, so each is encoded once. Respo
 
 import asyncio
 import base64
+import zlib
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -22,6 +23,7 @@ from meshkit_chaos.slo.workload import GrpcHealthCheck
 
 _CHUNK_BYTES: Final = 65536
 _FRAME_HEADER_BYTES: Final = 9
+_GZIP_OR_ZLIB_WBITS: Final = 47
 _MAX_KEPT_BYTES: Final = 1024 * 1024
 """The most of a response that is held in memory: its head, or a body that the check has to parse."""
 
@@ -83,7 +85,7 @@ class _HttpResponse:
     def __init__(self, *, has_body: bool, keeps_body: bool) -> None:
         self.status = 0
         self.complete = self.delimited = self.keep_alive = False
-        self.body = bytearray()
+        self.body, self.encoding = bytearray(), ""
         self._has_body = has_body
         if keeps_body:
             self.on_body = self.body.extend
@@ -95,6 +97,8 @@ class _HttpResponse:
 
     def on_header(self, name: bytes, value: bytes) -> None:
         name = name.lower()
+        if name == b"content-encoding":
+            self.encoding = value.decode("latin-1").strip().lower()
         self.delimited |= name == b"content-length" or (name == b"transfer-encoding" and b"chunked" in value.lower())
 
     def on_headers_complete(self) -> None:
@@ -139,7 +143,7 @@ class HttpExchange:
         connection.reusable = response.keep_alive
         if response.status not in self._check.status:
             return f"status {response.status}"
-        if self._check.path is not None and not check_json_body(self._check, bytes(response.body)).ok:
+        if self._check.path is not None and not check_json_body(self._check, _decode_body(response)).ok:
             return f"the response does not have the expected value at {self._check.path}"
         return ""
 
@@ -163,6 +167,20 @@ class HttpExchange:
             _limit_size(len(response.body))
         if watch is not None:
             watch.discount_late_close(LATE_CLOSE_S, min(now() - last_data, LATE_CLOSE_S))
+
+
+def _decode_body(response: _HttpResponse) -> bytes:
+    """Return the body without its content encoding. Raises OSError."""
+    if response.encoding in ("", "identity"):
+        return bytes(response.body)
+    if response.encoding not in ("gzip", "x-gzip", "deflate"):
+        raise OSError(f"the response is encoded with {response.encoding}; a load reads only gzip and deflate")
+    try:
+        body = zlib.decompressobj(_GZIP_OR_ZLIB_WBITS).decompress(response.body, _MAX_KEPT_BYTES + 1)
+    except zlib.error as error:
+        raise OSError(f"the response is not valid {response.encoding}: {error}") from error
+    _limit_size(len(body))
+    return body
 
 
 def _limit_size(size: int) -> None:

@@ -3,9 +3,9 @@
 from typing import Final
 
 from meshkit_chaos.faults.actions import LeverCall, Lift
-from meshkit_chaos.faults.builders import make_condition_effect, make_condition_inject
-from meshkit_chaos.faults.conditions import Figure, NamedLever, Reading
-from meshkit_chaos.faults.kind import Aim, Fault
+from meshkit_chaos.faults.builders import make_condition_inject
+from meshkit_chaos.faults.conditions import Figure, NamedLever
+from meshkit_chaos.faults.kind import Aim, Fault, States
 from meshkit_chaos.faults.parameters import Parameter
 
 _PARAMETERS: Final = (
@@ -19,9 +19,13 @@ def _revert_calls(aim: Aim) -> tuple[LeverCall, ...]:
     return tuple(Lift(member=member, condition="named-lever", layer=aim.node, named=name) for member in aim.targets)
 
 
-def _check_responded(_aim: Aim, reading: Reading) -> str | None:
-    """Return a message if the check that verifies a user-defined action got no response, otherwise None."""
-    return "the action's check got no response" if Figure.UNOBSERVABLE in reading.measured else None
+def _effect(aim: Aim, member: str, before: States, after: States) -> str | None:
+    """Return why a custom action did not take effect, or None. Its own check decides, also on a member that is down."""
+    reading = after[member].conditions.get(aim.node)
+    if reading is None or reading.lever != "named-lever":
+        return "named-lever is not active on the member" if after[member].up else "the member is down"
+    has_ended_member = before[member].up and not after[member].up
+    return "the action's check got no response" if Figure.UNOBSERVABLE in reading.measured and not has_ended_member else None
 
 
 LEVER: Final = Fault(
@@ -32,7 +36,7 @@ LEVER: Final = Fault(
     revert=_revert_calls,
     pulls=("named-lever",),
     undone_by=("lift",),
-    effect=make_condition_effect("named-lever", _check_responded),
+    effect=_effect,
     effect_doc="the action's check fails before the injection and succeeds after it",
     example="- fault: lever\n  target: {count: 1}\n  with: {name: drained}\n  hold: 5s",
     parameters=_PARAMETERS,
@@ -48,7 +52,7 @@ ACT: Final = Fault(
     revert=_revert_calls,
     pulls=("named-lever",),
     undone_by=("lift",),
-    effect=make_condition_effect("named-lever", _check_responded),
+    effect=_effect,
     effect_doc="the action's check fails before the injection and succeeds after it",
     example="- fault: act\n  target: {role: leader}\n  with: {name: switchover}",
     parameters=_PARAMETERS,

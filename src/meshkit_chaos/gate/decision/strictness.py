@@ -16,6 +16,7 @@ from meshkit_chaos.base.redaction.settings import comparable
 from meshkit_chaos.faults import CATALOGUE, ParameterValue
 from meshkit_chaos.scenario import model as m
 from meshkit_chaos.scenario.environment.model import (
+    DEFAULT_PAGE_AGE,
     ClientDescription,
     DependencyDescription,
     EnvironmentDescription,
@@ -417,6 +418,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "after": _any_change,
         "disturbance": _if_changed_to("optional"),
         "flaps": _if_changed_to("allowed"),
+        "pending": _if_changed_to("allowed"),
         "during": _any_change,
         "allowed": _if_increased,
         "tolerate": _any_change,
@@ -491,6 +493,8 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "external": _any_change,
         "job": _any_change,
         "every": _if_increased,  # a short outage can fall between two samples
+        # A lower age trusts old pages, and a higher one turns failures into inconclusive runs.
+        "page_age": lambda old, new: _any_change(*(DEFAULT_PAGE_AGE if age is UNSET else age for age in (old, new))),
         **dict.fromkeys(("timeout", "names", "exposition"), _ignore_change),
     },
     ClientDescription: {

@@ -231,6 +231,7 @@ def _hash_plan(original: Plan, *, binaries: bool) -> str:
     environment = plan["environment"]
     for binary in () if binaries else environment["binaries"].values():
         binary["digest"] = ""
+    del plan["page_age"], plan["alerts_need_a_chance"]  # they follow from the environment and the release
     plan["capabilities"].pop("conditions", None)  # only a capability; the steps show what the run did
     for derived in ("lasting", "workloads"):  # they follow from the steady state and the objectives
         plan["scenario"]["rollback"].pop(derived, None)

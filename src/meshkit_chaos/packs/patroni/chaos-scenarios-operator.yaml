@@ -28,7 +28,7 @@ scenarios:
       The old primary stops before the new one begins, so that no write is lost: look at how long its last checkpoint takes.
     owner: databases
     severity: high
-    steady_state: {for: 4s, within: 40s, indicators: [writes, replicas]}
+    steady_state: {for: 6s, within: 40s, indicators: [writes, replicas]}
     rollback: {within: 90s}
     steps:
       - {fault: act, id: switchover, target: {role: primary}, with: {name: switchover}}

@@ -6,7 +6,7 @@ environment: patroni.yaml
 defaults:
   owner: databases
   severity: high
-  steady_state: {for: 4s, within: 40s, indicators: [one-writer, replicas]}
+  steady_state: {for: 6s, within: 40s, indicators: [one-writer, replicas]}
   rollback: {within: 90s}
   invariants:
     - {always: one-at-most, tolerate: 10s} # a primary that resumes is demoted at its next health check (loop_wait)

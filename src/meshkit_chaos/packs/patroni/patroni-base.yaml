@@ -19,5 +19,6 @@ named_levers:
 
 metrics:
   url: http://${member.host}:${member.port.rest}/metrics
-  every: 1s
+  every: 2s # also the timeout: while PostgreSQL is down, Patroni retries its query after one second
+  page_age: 0s  # the exporter has no cache
   names: [patroni_primary, patroni_replica, patroni_postgres_running, patroni_postgres_timeline]

@@ -35,3 +35,4 @@ roles:
 metrics:
   url: http://${member.host}:${member.port.metrics}/metrics
   every: 1s
+  page_age: 0s  # the exporter has no cache

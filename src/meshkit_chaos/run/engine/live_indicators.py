@@ -251,9 +251,10 @@ class LiveIndicators:
 
         Return whether there was one in time, and a description of that reading or of the last one.
         """
-        lag = self._lag if self._trackers[indicator].source == SCRAPE else NO_LAG
+        is_scraped = self._trackers[indicator].source == SCRAPE
+        lag, page_age = (self._lag, Duration(self._facts.page_age)) if is_scraped else (NO_LAG, NO_LAG)
         with suppress(TimeoutError):
-            async with asyncio.timeout((within + lag).seconds):
+            async with asyncio.timeout((within + lag + page_age).seconds):
                 checked = 0
                 while self._find_first_point(indicator, state, after=after, skip=checked) is None:
                     checked = len(self.points[indicator])
@@ -313,7 +314,7 @@ class LiveIndicators:
 
     def _is_good_since(self, indicator: str, since: int) -> bool:
         """Return whether an indicator has been good since a time. One missed sample is ignored, as it hides no outage."""
-        points = list(takewhile(lambda point: point.start >= since, reversed(self.points[indicator])))
+        points = list(takewhile(lambda point: point.requested >= since, reversed(self.points[indicator])))
         return all(point.state == "good" or point.lost for point in points) and not any(
             a.lost and b.lost for a, b in pairwise(points)
         )
@@ -325,7 +326,7 @@ class LiveIndicators:
         """
         if self._queue.is_overdue(indicator):
             return False, f"{indicator} is unknown: {self._describe_backlog(indicator)}"
-        points: Sequence[IndicatorPoint] = [point for point in self.points[indicator] if point.start >= since]
+        points: Sequence[IndicatorPoint] = [point for point in self.points[indicator] if point.requested >= since]
         points = drop_lost_points(points) if min_samples else points
         wrong = next((point for point in points if point.state != "good"), None)
         if wrong is not None:

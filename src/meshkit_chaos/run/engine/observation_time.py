@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from meshkit_chaos.plan import Plan, injections_evaluated_by, step_of
-from meshkit_chaos.verdict.indicators import IndicatorTracker, probes_by_name
+from meshkit_chaos.verdict.indicators import SCRAPE, IndicatorTracker, probes_by_name
 
 _MIN_SETTLE_PHASE_NS: Final = 2 * 10**9
 
@@ -103,9 +103,11 @@ def _times_of_step(times: Mapping[str, int], step_id: str | None) -> list[int]:
 def _sampling_margin(plan: Plan) -> int:
     """Return the extra observation time in ns: three sampling intervals of the slowest source, plus a probe timeout.
 
-    The longest probe timeout is used. The last sample must be requested and answered before the run ends.
+    The longest probe timeout is used. The last sample must be requested and answered before the run ends, and a cached
+    page must have expired.
     """
     probes = probes_by_name(plan.scenario.indicators)
     read = {source for indicator in plan.scenario.indicators for source in IndicatorTracker(indicator, probes).sources}
     rounds = [(probes[source].every if source in probes else plan.round_every).ns for source in read]
-    return 3 * max(rounds, default=plan.round_every.ns) + max((probe.timeout.ns for probe in probes.values()), default=0)
+    timeout = max((probe.timeout.ns for probe in probes.values()), default=0)
+    return 3 * max(rounds, default=plan.round_every.ns) + timeout + (plan.page_age.ns if SCRAPE in read else 0)

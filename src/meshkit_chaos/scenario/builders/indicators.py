@@ -28,6 +28,7 @@ from meshkit_chaos.scenario.yaml.bindings import build_value, field_default
 from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Band, CommandCheck, Duration, HttpCheck, Indicator, Probe
 from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE, BuiltInCheck, WorkloadCheck
+from meshkit_chaos.slo.promql.recording_rules import UNDEFINED_SERIES_HINT
 from meshkit_chaos.slo.workload import Workload
 
 _BUILT_IN_METRICS: Final = frozenset({"up", *PROBE_SERIES})
@@ -204,14 +205,15 @@ def _build_indicator(name: str, text: IndicatorText, *, at: Location, context: L
 
 def _with_alert_rule(text: IndicatorText, *, at: Location, context: LintContext) -> IndicatorText:
     """Return an indicator's keys with the expression and the clauses of the rule that it names, if any."""
-    needed = {"rules": "alert", "labels": "rules", "pending_for": "alert", "keep_firing_for": "alert"}
+    needed = {"rules": "alert", "labels": "rules", "group": "rules", "pending_for": "alert", "keep_firing_for": "alert"}
     for name, other in needed.items():
         if getattr(text, name) is not None and getattr(text, other) is None:
             key = name.removeprefix("pending_")
             at.child(key).report("MC014", f"`{key}` needs `{other}`", hint=f"add `{other}`, or remove `{key}`", of_key=True)
     if text.rules is None or text.alert is None:
         return text
-    rule = find_alert_rule(context.read_rules(text.rules), text.alert, text.labels or {}, file=text.rules, at=at)
+    files = {file: context.read_rules(file) for file in text.rules}
+    rule = find_alert_rule(files, text.alert, labels=text.labels or {}, group=text.group, at=at)
     if rule is None:
         return text.model_copy(update={"alert": "up < 0"})  # a valid stand-in, so that the problem is reported only once
     clauses = {name: getattr(rule, name) for name in ("pending_for", "keep_firing_for") if getattr(text, name) is None}
@@ -349,6 +351,11 @@ def _lint_metric_names(facts: QueryFacts, *, text: IndicatorText, at: Location, 
         return
     wanted = sorted(facts.metrics - _BUILT_IN_METRICS)
     names = environment.metrics.names if environment.metrics is not None else ()
+    is_scraped = environment.metrics is not None and environment.metrics.external is None
+    for metric in wanted if is_scraped and not names and context.exported is None else ():
+        if ":" in metric:
+            message = f"{metric} is named like a recorded series, but no rule file of this indicator defines it"
+            at.report("MC104", message, hint=UNDEFINED_SERIES_HINT, severity="warning")
     for metric in wanted if names and context.exported is None else ():  # fetched series override the list
         if metric not in names:
             hint = at.suggest(metric, names) or f"if the metric exists, add it to metrics.names in {environment.path}"

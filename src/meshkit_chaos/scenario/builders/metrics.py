@@ -7,6 +7,8 @@ without its key.
 import re
 from typing import Final
 
+from msgspec import UNSET
+
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription, MetricsSettings
 from meshkit_chaos.scenario.environment.settings import (
     BasicAuth,
@@ -39,7 +41,8 @@ def build_metrics_settings(text: MetricsText | None) -> MetricsSettings | None:
             MetricsSettings, text, url="", every=external.every, timeout=external.access.timeout, external=external
         )
     every = text.every or field_default(MetricsSettings.every)
-    return build_value(MetricsSettings, text, url=text.url or "", every=every, timeout=text.timeout or every)
+    page_age = UNSET if text.page_age is None else text.page_age
+    return build_value(MetricsSettings, text, url=text.url or "", every=every, timeout=text.timeout or every, page_age=page_age)
 
 
 def _build_external_metrics(text: PrometheusText | GrafanaText) -> ExternalMetrics:
@@ -107,14 +110,14 @@ def lint_tls(files: TlsFiles | None, *, at: Location) -> None:
 
 
 def _lint_scrape_only_keys(text: MetricsText, at: Location) -> None:
-    """Report the keys ``metrics.every`` and ``metrics.timeout`` in a file that reads metrics from Prometheus or Grafana.
+    """Report ``every``, ``timeout`` and ``page_age`` under ``metrics`` in a file that reads metrics from Prometheus or Grafana.
 
     They apply only when the members are scraped directly.
     """
     server_key = "prometheus" if text.prometheus is not None else "grafana"
-    for name in ("every", "timeout"):
+    for name in ("every", "timeout", "page_age"):
         if getattr(text, name) is not None:
-            hint = f"move it under `{server_key}`"
+            hint = "remove it" if name == "page_age" else f"move it under `{server_key}`"
             at.child(name).report(
                 "MC130",
                 f"`metrics.{name}` applies only to direct scraping with `metrics.url`, but this file uses `{server_key}`",

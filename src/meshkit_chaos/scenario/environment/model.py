@@ -11,7 +11,7 @@ record.
 
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
-from typing import Any, Literal, cast
+from typing import Any, Final, Literal, cast
 
 from msgspec import UNSET, Struct, UnsetType
 
@@ -79,12 +79,16 @@ class DrainSettings(Struct, frozen=True, kw_only=True):
     within: Duration = Duration(30 * 10**9)
 
 
+DEFAULT_PAGE_AGE: Final = Duration(500 * 10**6)
+"""OpenTelemetry's .NET exporter reuses a page for 300 ms by default."""
+
+
 class MetricsSettings(Struct, frozen=True, kw_only=True):
     """The source of the members' metrics: a URL to scrape on each member, or an ``external`` server.
 
     ``url`` is empty if ``external`` is set. For lint, ``names`` lists the known metric names (empty if unknown), and
     ``exposition`` is a saved metrics page, relative to the environment file. ``job`` is the members' ``job`` label if no server
-    adds one; empty means the environment's name.
+    adds one; empty means the environment's name. ``page_age`` is how long an exporter may reuse a page.
     """
 
     url: str
@@ -94,6 +98,7 @@ class MetricsSettings(Struct, frozen=True, kw_only=True):
     external: ExternalMetrics | None = None
     exposition: str = ""
     job: str = ""
+    page_age: Duration | UnsetType = UNSET
 
 
 class LeaderLease(Struct, frozen=True, kw_only=True):

@@ -8,7 +8,8 @@ from meshkit_chaos.scenario.builders.indicators import AnalysedIndicator
 from meshkit_chaos.scenario.builders.scenarios import ScenarioDraft
 from meshkit_chaos.scenario.model import FaultStep, injections_evaluated_by
 from meshkit_chaos.scenario.yaml.problems import Location
-from meshkit_chaos.slo import Duration, Objective
+from meshkit_chaos.slo import Duration, Indicator, Objective
+from meshkit_chaos.slo.objective import PENDING_HINT
 
 _MIN_LIMIT_TO_RANGE_RATIO: Final = 4
 _MIN_SAMPLES_PER_LIMIT: Final = 2
@@ -43,6 +44,7 @@ def lint_objectives(draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicat
         _lint_tolerance(objective, draft.scenario.steady_state.lasting, place)
         if objective.on_indicator and (found := measured.get(objective.indicator)) is not None:
             _lint_measurable(objective, found, place)
+            _lint_pending(objective, found.indicator, draft, place)
 
 
 def _lint_fault_coverage(deciding: list[Objective], at: Location, *, faultless: bool) -> None:
@@ -118,6 +120,19 @@ def _lint_holds(draft: ScenarioDraft, faults: list[str]) -> None:
             message = f"the hold of {step.hold} is shorter than the `converge` limit of {limits[step.id]}"
             hint = f"write more than {limits[step.id]}, or use `recover` if the outage is expected to last until the revert"
             placed.at.child("hold").report("MC148", f"{message}, so the revert may end the outage", hint=hint)
+
+
+def _lint_pending(objective: Objective, indicator: Indicator, draft: ScenarioDraft, at: Location) -> None:
+    """Warn about an alert whose ``for`` outlasts every fault, and reject ``pending`` where nothing can be pending."""
+    if objective.pending and not indicator.alert:
+        message = f"`pending` applies only to alerts, and {indicator.name} is not one"
+        at.child("pending").report("MC014", message, hint="remove `pending`", of_key=True)
+    if not indicator.pending_for or objective.pending or objective.informational or objective.during == "baseline":
+        return
+    holds = [placed.step.hold for placed in draft.steps if isinstance(placed.step, FaultStep)]
+    if holds and all(hold is not None and hold <= indicator.pending_for for hold in holds):
+        message = f"{indicator.name} fires only after {indicator.pending_for}, and no fault is held for longer than that"
+        at.child(objective.form).report("MC105", message, hint=PENDING_HINT, severity="warning")
 
 
 def _lint_measurable(objective: Objective, measured: AnalysedIndicator, at: Location) -> None:

@@ -5,7 +5,7 @@ from typing import Annotated, ClassVar, Literal
 from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.scenario.environment.model import MetricsSettings
+from meshkit_chaos.scenario.environment.model import DEFAULT_PAGE_AGE, MetricsSettings
 from meshkit_chaos.scenario.environment.settings import (
     ExternalMetrics,
     Flavour,
@@ -160,6 +160,11 @@ class MetricsText(StrictModel):
     )
     timeout: PositiveDuration | None = optional_key(
         "With `url`: the scrape timeout, which cannot be longer than `every`. The default is the value of `every`."
+    )
+    page_age: DurationOrZero | None = optional_key(
+        "With `url`: the longest time for which an exporter reuses a metrics page. Measurements allow for pages of this age. "
+        "Set `0s` if your exporters have no cache, as in a simulated environment.",
+        default=DEFAULT_PAGE_AGE,
     )
     job: Line | None = optional_key(
         "The `job` label of the members' series. By default the environment's name. A Prometheus adds its own `job` label, "

@@ -1,6 +1,6 @@
 """The YAML schema of a scenario's ``objectives`` (SLOs) and ``invariants``."""
 
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, cast
 
 from msgspec import UNSET
 from pydantic import Field, Tag, model_validator
@@ -26,6 +26,12 @@ ObservedPhase = Literal["baseline", "inject", "hold", "revert", "settle", "verif
 _PERCENTILE: Final = 99
 
 
+_PENDING_DOC: Final = (
+    "Write `allowed` if the point is that an alert stays silent through a fault that is shorter than its `for`. Otherwise an "
+    "alert that is still pending when a fault ends makes the objective inconclusive."
+)
+
+
 class _RecoveryTimeText(StrictModel):
     """The YAML keys that ``converge`` and ``recover`` share: the objectives (SLOs) that limit a recovery time."""
 
@@ -46,6 +52,7 @@ class _RecoveryTimeText(StrictModel):
         "The longest time that the fault may take to make the indicator bad. The indicator is observed for at least this long.",
         Objective.onset_within,
     )
+    pending: Literal["allowed"] | None = optional_key(_PENDING_DOC, cast(Literal["allowed"], Objective.pending))
     disturbance: Literal["required", "optional"] | None = optional_key(
         "Whether the fault must make the indicator bad. With `required`, an indicator that stays good cannot pass, because "
         "it may not detect the fault at all. With `optional`, staying good counts as a pass.",
@@ -107,6 +114,7 @@ class StayText(StrictModel):
         "Ignore outages up to this length. The default is two sampling intervals, or zero for an `event` indicator.",
         Objective.tolerate,
     )
+    pending: Literal["allowed"] | None = optional_key(_PENDING_DOC, cast(Literal["allowed"], Objective.pending))
     informational: bool | None = optional_key(
         "Measure and report the objective, but do not let it affect the verdict.", Objective.informational
     )
@@ -207,6 +215,7 @@ class AlwaysText(_InvariantText):
     tolerate: DurationOrZero | None = optional_key(
         "Ignore violations up to this length, for a system that allows a brief overlap by design.", default="0s"
     )
+    pending: Literal["allowed"] | None = optional_key(_PENDING_DOC, cast(Literal["allowed"], Objective.pending))
 
     def value(self) -> Objective:
         name, tolerate = self.id or f"always-{self.always}", self.tolerate or Duration(0)

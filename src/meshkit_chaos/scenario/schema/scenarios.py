@@ -48,6 +48,10 @@ from meshkit_chaos.slo import Check, Indicator, Probe
 from meshkit_chaos.slo.probe import CertificateCheck, ReadyCheck
 
 NameList = Annotated[list[Line], Field(min_length=1)]
+FileList = Annotated[
+    NameList,
+    BeforeValidator(lambda value: [value] if isinstance(value, str) else value, json_schema_input_type=Line | NameList),
+]
 PositiveCount = Annotated[int, Field(ge=1, le=1000)]
 
 
@@ -109,10 +113,12 @@ class IndicatorText(StrictModel):
         "indicator is bad when the alert fires, and good when it does not although the series that it reads are present.",
         examples=["etcd_server_has_leader == 0"],
     )
-    rules: Line | None = optional_key(
-        "The Prometheus rule file or `PrometheusRule` resource that has the `alert`, relative to the scenario file.",
-        examples=["monitoring/alerts.yaml"],
+    rules: FileList | None = optional_key(
+        "The Prometheus rule files or `PrometheusRule` resources with the `alert` and the recording rules that it reads: one "
+        "path or a list, relative to the scenario file.",
+        examples=["monitoring/alerts.yaml", ["alerts.yaml", "recording.yaml"]],
     )
+    group: Line | None = optional_key("The name of the rule's group, if `rules` has several alerts of that name.")
     labels: dict[str, Line] | None = optional_key(
         "The labels that select the rule, if `rules` has several alerts of that name.", examples=[{"severity": "critical"}]
     )

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from msgspec import NODEFAULT, Struct, structs
+from msgspec import NODEFAULT, UNSET, Struct, structs
 
 from meshkit_chaos.slo import Duration, Ratio
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:  # a watchdog reads values, and no grammar
     from meshkit_chaos.scenario.yaml.strict_model import StrictModel
 
 _HOUR_NS: Final = 3600 * 10**9
-_EMPTY_DEFAULTS: Final[tuple[object, ...]] = (None, "", (), {}, Duration(0))
+_EMPTY_DEFAULTS: Final[tuple[object, ...]] = (None, UNSET, "", (), {}, Duration(0))
 
 
 class FieldBinding:

@@ -111,7 +111,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
         if self.anomalies:
             return "; ".join(
                 ("at least " if anomaly.suspects else "")
-                + _describe_anomaly(anomaly.kind, len(anomaly.affected), total)
+                + _describe_anomaly(anomaly, self.model, total)
                 + when(anomaly.affected[:1] if anomaly.kind == "not-linearizable" else anomaly.suspects or anomaly.affected)
                 + (anomaly.example and f": {'for example, ' * (len(anomaly.affected) > 1)}{anomaly.example}")
                 for anomaly in self.anomalies
@@ -171,20 +171,21 @@ def check_history(
 def _is_emptied(operations: Sequence[Operation], result: KeyResult) -> bool:
     """Return whether one key lost all of its acknowledged writes, and they were too many to be a coincidence."""
     lost = next((len(anomaly.affected) for anomaly in result.anomalies if anomaly.kind == "lost"), 0)
-    return lost >= _MANY_WRITES and lost == sum(map(_is_acknowledged_insertion, operations))
+    return lost >= _MANY_WRITES and lost >= sum(map(_is_acknowledged_insertion, operations))
 
 
 def _lost_oldest(operations: Sequence[Operation], result: KeyResult) -> bool:
     """Return whether the first acknowledged write to a key was lost."""
     first = next((anomaly.affected[0] for anomaly in result.anomalies if anomaly.kind == "lost"), None)
-    return first is not None and first is next(filter(_is_acknowledged_insertion, operations))
+    return first is not None and first.start <= next(filter(_is_acknowledged_insertion, operations), first).start
 
 
 def _lost_newest(operations: Sequence[Operation], result: KeyResult) -> bool:
     """Return whether one of the last ten acknowledged writes to a key was lost, or of the last tenth if it has few."""
     last = next((anomaly.affected[-1] for anomaly in result.anomalies if anomaly.kind == "lost"), None)
     writes = list(filter(_is_acknowledged_insertion, operations)) if last is not None else []
-    return last in writes[-min(_MANY_WRITES, 1 + len(writes) // _MANY_WRITES) :]
+    newest = writes[-min(_MANY_WRITES, 1 + len(writes) // _MANY_WRITES) :]
+    return last is not None and (not newest or last.start >= newest[0].start)
 
 
 def _find_recurring_loss(operations: Sequence[Operation], result: KeyResult) -> Operation | None:
@@ -248,14 +249,19 @@ def _merge_by_kind(anomalies: Iterable[Anomaly]) -> Iterator[Anomaly]:
         yield structs.replace(alike[0], affected=tuple(affected), suspects=suspects if uncertain else ())
 
 
-def _describe_anomaly(kind: AnomalyKind, count: int, total: str) -> str:
+def _describe_anomaly(anomaly: Anomaly, model: ModelName, total: str) -> str:
     """Say how often an anomaly occurred. ``total`` names the acknowledged operations, with their number."""
+    kind, count = anomaly.kind, len(anomaly.affected)
     were, s = ("was", "") if count == 1 else ("were", "s")
     match kind:
+        case "lost" if any(write.outcome == "unknown" for write in anomaly.affected):
+            return f"{count:,} value{s} that had been acknowledged or read {were} lost ({total})"
         case "lost":
             return f"{count:,} of {total} {were} lost"
         case "unexpected":
             return f"{count:,} value{s} {were} read that no client had written, or whose write was refused"
+        case "duplicated" if model == "set":
+            return f"{count:,} value{s} {were} in the set more than once"
         case "duplicated":
             return f"{count:,} message{s} {were} delivered more than once"
         case "reordered":

@@ -16,11 +16,16 @@ from meshkit_chaos.slo.promql.syntax_tree import Matcher, Selector
 _STRING: Final = r""""(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'"""
 _SELECTOR: Final = re.compile(
     rf"""{_STRING} | \b(?i:by|without|on|ignoring|group_left|group_right)\s*\([^)]*\) | \[[^\]]*\] | [0-9.][\w.]*
-      | (?P<name>[A-Za-z_:][\w:]*+)? (?:\s*\{{(?:{_STRING}|[^}}"'])*\}})? (?(name)(?!\s*\()
+      | (?P<name>[A-Za-z_:][\w:]*+ | (?=\{{\s*(?P<quoted>{_STRING})\s*[,}}]))?
+        (?:\s*\{{(?:{_STRING}|[^}}"'])*\}})? (?(name)(?!\s*\()
         (?:\s*\[[^\]:]*\])? (?:\s+(?i:offset)\s+-?[\w.]+)?)""",
     re.VERBOSE,
 )
-"""A selector with a ``name``, or a part of a query in which a name is not a metric."""
+"""A selector with a ``name`` or a ``quoted`` name, or a part of a query in which a name is not a metric."""
+UNDEFINED_SERIES_HINT: Final = (
+    "list the file with its recording rule in the alert's `rules`; if members export the series, list it in `metrics.names`"
+)
+_MAX_CHAIN: Final = 100
 _MARK: Final = '"__selected"'
 
 
@@ -50,7 +55,8 @@ def expand_recording_rules(query: str, rules: Rules) -> str:
 
 def _expand(query: str, rules: Rules, within: tuple[RecordingRule, ...]) -> str:
     def expand(found: re.Match[str]) -> str:
-        if (name := found["name"]) not in rules:
+        name = parse(f"{{{found['quoted']}}}").selectors[0].metric if found["quoted"] else found["name"]
+        if name not in rules:
             return found[0]
         if not is_rule_metric(name):
             raise PromQLError(f"members may export {name} too, so put a colon into the name of that recording rule")
@@ -91,6 +97,8 @@ def _select_rules(selector: Selector, rules: Rules, within: tuple[RecordingRule,
             continue
         if rule in within:
             raise PromQLError(f"the recording rule {selector.metric} depends on itself")
+        if len(within) >= _MAX_CHAIN:
+            raise PromQLError(f"more than {_MAX_CHAIN} recording rules depend on each other in a chain")
         text = f"({_expand(rule.expression, rules, (*within, rule)).strip()})"
         text = f"vector{text}" if parse(text).kind == "scalar" else text
         for name, value in rule.labels.items():

@@ -42,7 +42,7 @@ from meshkit_chaos.verdict.journal.samples import Round
 
 _JITTER: Final = 0.05
 """Two samples count as one interval apart if they are within this share of it."""
-_NEARLY_WHOLE: Final = 0.8
+NEARLY_WHOLE: Final = 0.8
 """The share of an interval for which a counter must be unchanged to count as unchanged throughout."""
 _LONG_STEP: Final = 1.5
 """The distance between samples, in intervals, above which a counter may have been unchanged for a whole interval."""
@@ -112,7 +112,7 @@ def bound_per_interval(recent: tuple[Increase, ...]) -> IntervalBounds:
     A late sample makes one step too long and the next too short, so the short step lacks the end of the previous one.
     """
     amount, shortest, longest = recent[0]
-    if not amount and shortest >= _NEARLY_WHOLE:
+    if not amount and shortest >= NEARLY_WHOLE:
         return IntervalBounds(0, 0, 0)
     most, lacking = amount, 1 - shortest
     for earlier in recent[1:]:
@@ -146,7 +146,7 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
 
     If it is unknown, ``increase`` is None and ``reason`` is set. ``doubt`` is why the true increase may be larger. ``rose``
     holds the time ranges in which the increase can have happened. ``may_have_risen`` also covers the doubtful increases; it is
-    empty if they may have happened at any time.
+    empty if they may have happened at any time. ``by_member`` holds each member's part of the increase.
     """
 
     tick: int
@@ -159,6 +159,7 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
     may_have_risen: _Spans = ()
     per_interval: IntervalBounds = IntervalBounds(0, 0, 0)
     staggered: StaggeredBounds | None = None
+    by_member: dict[str, float] = {}
 
 
 class _Step(Struct, frozen=True):
@@ -244,7 +245,13 @@ class CounterTracker:
             return None
         seen = (self._last[labels] for labels in later.values)
         rises = [(one.sampled, one.step.recent, one.step.rise_before) for one in seen if one.step is not None]
-        return replace(_build_span(earlier, later, steps), staggered=bound_staggered_sum(rises, every=self._every))
+        by_member: dict[str, float] = {}
+        for labels in later.values:
+            if (step := self._last[labels].step) is not None:
+                member = label(labels, "member")
+                by_member[member] = by_member.get(member, 0) + step.rise
+        staggered = bound_staggered_sum(rises, every=self._every)
+        return replace(_build_span(earlier, later, steps), staggered=staggered, by_member=by_member)
 
     def _sample_times(self, storage: Storage, tick: int) -> dict[Labels, int]:
         """Return the timestamp of each series' newest sample at ``tick``."""

@@ -25,7 +25,8 @@ class JournalFacts:
     """The facts that a run's journal provides for evaluating indicators, built up entry by entry.
 
     ``baseline`` is the period before the first fault, which shows what the members normally export. ``scrape_every`` is the
-    scrape interval in ns. ``scrape_config`` holds the labels that a Prometheus would have given the members. ``had_a_past`` is
+    scrape interval in ns, and ``page_age`` how old a scraped page may be.
+    ``scrape_config`` holds the labels that a Prometheus would have given the members. ``had_a_past`` is
     true if the system under test was already running before the run.
     """
 
@@ -34,7 +35,7 @@ class JournalFacts:
         self._described: dict[str, ev.SourceDescribed] = {}
         self.baseline: tuple[int, int] = (_NEVER, _NEVER)
         self.windows: tuple[FaultWindow, ...] = ()
-        self.scrape_every = 0
+        self.scrape_every = self.page_age = 0
         self.scrape_config = ScrapeConfig()
         self.had_a_past = False
         self._epoch = 0
@@ -55,6 +56,7 @@ class JournalFacts:
                 self._described[described.source] = described
             case ev.RunStarted(plan=plan, wall_ns=wall_ns):
                 self._epoch, self.scrape_every = wall_ns - entry.t, plan.round_every.ns
+                self.page_age = plan.page_age.ns
                 self.scrape_config, self.had_a_past = scrape_config_of(plan.environment), True
             case ev.DeployIntended():
                 self.had_a_past = False

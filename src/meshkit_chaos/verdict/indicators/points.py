@@ -13,7 +13,7 @@ class IndicatorPoint(Struct, frozen=True, kw_only=True):
 
     Times are monotonic ns. ``tick`` is when the round was due, and ``end`` is when its last response arrived. ``start`` is when
     its first request was sent, or that of the previous round for an event indicator, or of the other sources' rounds if the
-    query reads any.
+    query reads any. If the pages may have come from a cache, ``start`` is earlier than that by ``cached``.
 
     ``value`` is the query's value, or the counter's increase. ``reason`` explains an unknown or bad state. ``lost`` is true if
     the state is unknown because the probe itself failed. ``rose`` holds the time ranges in which a bad or doubtful increase
@@ -31,3 +31,9 @@ class IndicatorPoint(Struct, frozen=True, kw_only=True):
     rose: tuple[tuple[int, int], ...] = ()
     series: frozenset[Labels] = frozenset()
     pending_since: int | None = None
+    cached: int = 0
+
+    @property
+    def requested(self) -> int:
+        """The ``start`` that the point would have if no page were cached."""
+        return self.start + self.cached

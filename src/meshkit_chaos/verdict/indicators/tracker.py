@@ -20,9 +20,11 @@ from meshkit_chaos.base.formatting import format_duration
 from meshkit_chaos.slo import Band, Indicator, Probe
 from meshkit_chaos.slo.promql import Evaluator, Labels, PromQLError, Series, SeriesLike, Storage, parse
 from meshkit_chaos.slo.promql.target_labels import PrometheusView
+from meshkit_chaos.verdict.indicators.cached_pages import CachedCounter, PageAges, Pages
 from meshkit_chaos.verdict.indicators.completeness import ExportTracker, expected_absent_members, explain_incomplete_round
 from meshkit_chaos.verdict.indicators.corrections import assess_with_corrections, may_need_corrections
 from meshkit_chaos.verdict.indicators.counters import CounterSpan, CounterTracker
+from meshkit_chaos.verdict.indicators.culprits import describe_culprits, is_too_high
 from meshkit_chaos.verdict.indicators.duplicate_targets import DuplicateTargets
 from meshkit_chaos.verdict.indicators.incomplete_probes import (
     PROBE_DURATION,
@@ -98,10 +100,22 @@ class IndicatorTracker:
         Return None for a counter's first round, which has no predecessor.
         """
         point = self._evaluate(storage, a_round, facts)
+        if point is not None and self._blames_failed_checks_wrongly(point, a_round):
+            point = replace(point, reason=self.name_culprits(storage, point, facts) or point.reason)
         if point is None or not (self._indicator.pending_for or self._indicator.keep_firing_for):
             return point
         self._pending = self._pending or PendingAlerts(self._indicator, had_a_past=facts.had_a_past)
         return self._pending.advance(point)
+
+    def _blames_failed_checks_wrongly(self, point: IndicatorPoint, a_round: Round) -> bool:
+        """Return whether a bad point lists the failed checks although it may be the successful ones that were too many."""
+        return (
+            point.state == "bad"
+            and point.value is not None
+            and bool(a_round.received)
+            and is_too_high(point.value, self._indicator.band)
+            and PROBE_DURATION not in self._query.metric_names
+        )
 
     def _evaluate(self, storage: RoundStorage, a_round: Round, facts: JournalFacts) -> IndicatorPoint | None:
         if self._parse_error:
@@ -113,7 +127,13 @@ class IndicatorTracker:
             if any(find_lookbacks(self._query.root)) and all(every.values()):
                 self._gaps = RangeGaps(self._indicator, evaluator, every, self._probes)
             self._round_evaluator = _RoundEvaluator(
-                self._indicator, evaluator, storage, a_round, every=every[self.source], gaps=self._gaps
+                self._indicator,
+                evaluator,
+                storage,
+                a_round,
+                every=every[self.source],
+                gaps=self._gaps,
+                page_age=facts.page_age if self.source == SCRAPE else 0,
             )
         if self._gaps is not None:
             self._gaps.record_gaps(storage.rounds_of, a_round, facts)
@@ -132,7 +152,15 @@ class IndicatorTracker:
         if all_began and self._changed_since(oldest, point, view, facts):
             reason = f"it changed, and the probe {oldest.source!r} has not been sampled since; lower that probe's `every`"
             return replace(unknown_point(a_round, reason), lost=point.state == "good")
-        return replace(point, start=min(point.start, *(one.start for one in others)))
+        requested = min(point.requested, *(one.start for one in others))
+        return replace(point, start=min(point.start, requested), cached=max(0, requested - point.start))
+
+    def name_culprits(self, storage: Storage, point: IndicatorPoint, facts: JournalFacts) -> str:
+        """Describe the members that made a bad point's value too high or too low, or return an empty string."""
+        if self._parse_error or point.value is None or self._indicator.alert or self._indicator.kind != "state":
+            return ""
+        make_evaluator = partial(self._build_evaluator, facts)
+        return describe_culprits(make_evaluator, storage, point.tick, value=point.value, band=self._indicator.band)
 
     def _build_evaluator(self, facts: JournalFacts) -> Evaluator:
         return Evaluator(
@@ -180,6 +208,7 @@ class _RoundEvaluator:
         *,
         every: int,
         gaps: RangeGaps | None,
+        page_age: int,
     ) -> None:
         self._indicator, self._evaluator, self._gaps = indicator, evaluator, gaps
         continuous = False
@@ -198,7 +227,9 @@ class _RoundEvaluator:
         self._duplicates = DuplicateTargets(evaluator)
         timed = PROBE_DURATION in evaluator.query.metric_names
         self._durations = DurationBounds(indicator, evaluator.settings) if timed else None
-        self._since = first.start
+        self._since, self._cached = first.start, 0
+        self._page_ages = PageAges(evaluator.query, max_age=page_age) if page_age else None
+        self._cached_counter = CachedCounter(indicator.band, every=every, max_age=page_age) if page_age else None
         self._overlap = OverlapEvaluator(indicator, evaluator)
 
     def at(self, storage: Storage, a_round: Round, facts: JournalFacts) -> IndicatorPoint | None:
@@ -216,16 +247,25 @@ class _RoundEvaluator:
 
     def _evaluate_members(self, storage: Storage, a_round: Round, facts: JournalFacts) -> IndicatorPoint | None:
         oldest, too_old = self._sample_age.find_oldest(storage, a_round, facts)
-        before, self._since = self._since, min(oldest, self._rule_age.since(storage, a_round, facts))
+        pages = self._page_ages.at(storage, a_round) if self._page_ages else Pages(a_round.start)
+        before, cached_before = self._since, self._cached
+        self._since = min(oldest, pages.since, self._rule_age.since(storage, a_round, facts))
+        self._cached = a_round.start - self._since if self._page_ages else 0
         if too_old := too_old or self._rule_age.find_doubt(storage, a_round, facts):
             a_round = replace(a_round, doubt=a_round.doubt or too_old)
         if facts.server_interval(a_round.source) is not None and (mixed := self._duplicates.reason(storage, a_round.tick)):
             return unknown_point(a_round, mixed)
         if self._counters is None:
             point = self._evaluate_state(storage, a_round, facts)
-            return point if point.start == self._since else replace(point, start=self._since)
+            return point if point.start == self._since else replace(point, start=self._since, cached=self._cached)
         span = self._counters.at(storage, a_round, facts, since=self._since)
-        return None if span is None else _classify_span(replace(span, start=before), self._indicator.band)
+        if span is None:
+            return None
+        span = replace(span, start=before)
+        point = replace(_classify_span(span, self._indicator.band), cached=cached_before)
+        if self._cached_counter is None:
+            return point
+        return self._cached_counter.correct(point, span, pages._replace(since=self._since))
 
     def _evaluate_state(self, storage: Storage, a_round: Round, facts: JournalFacts) -> IndicatorPoint:
         """Evaluate an indicator of a current state, not of counted events, for one scrape or probe round.

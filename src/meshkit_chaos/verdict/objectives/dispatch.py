@@ -69,13 +69,25 @@ def _judge_on_indicator(record: Record, objective: Objective, scenario: Scenario
         return limit_rollout_outages(found, variant, objective, indicator)
 
     result = account_for_later_upgrades(evaluate(record), record, objective, indicator, scenario.objectives)
-    result = require_visible_fault(result, record, indicator)
+    result = _mention_page_age(require_visible_fault(result, record, indicator, objective), record, indicator)
     if result.verdict == "pass" and (stall := describe_changed_timing(record)):
         sentence = f"{result.sentence}; but {stall}, so the run did not follow its plan"
         return structs.replace(result, verdict="inconclusive", sentence=sentence, lacks_evidence=True)
     if objective.type.measures != "recovery":
         result = excuse_split_outage(result, record, indicator)
     return excuse_outages(result, record, objective, indicator, evaluate)
+
+
+def _mention_page_age(result: Finding, record: Record, indicator: Indicator) -> Finding:
+    """Add a hint to an undecided measurement that the default age of metrics pages has made less precise."""
+    if result.verdict != "inconclusive" or not (result.measured or result.share) or record.started is None:
+        return result
+    plan = record.started.plan
+    is_declared = plan.environment.metrics is not None and plan.environment.metrics.page_age is not UNSET
+    if is_declared or not any(point.cached for point in observed_points(record, indicator)):
+        return result
+    hint = f"metrics pages count as up to {plan.page_age} old; if your exporter has no cache, set `metrics.page_age: 0s`"
+    return structs.replace(result, hint="; ".join(filter(None, (result.hint, hint))))
 
 
 def judge_rollback(record: Record, scenario: Scenario) -> Iterator[Finding]:

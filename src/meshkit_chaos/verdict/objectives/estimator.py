@@ -34,7 +34,8 @@ class Reading(Struct, frozen=True, kw_only=True):
 
     It lasts from the ``start`` of its first sample to the ``end`` of its last. For an indicator that counts events, it spans
     two scrape rounds, from the start of the earlier to the end of the later. ``tick`` is when the (later) round was due.
-    ``beyond`` is how far the value was outside its threshold.
+    ``beyond`` is how far the value was outside its threshold. ``cached`` is how much of its time precedes its request,
+    because the page may be cached.
     """
 
     tick: int
@@ -42,6 +43,7 @@ class Reading(Struct, frozen=True, kw_only=True):
     end: int
     state: Goodness
     beyond: float = 0.0
+    cached: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,7 +131,7 @@ def _is_after_fault(reading: Reading, query: RecoveryQuery) -> bool:
     A counter increase that a paused member reports on resuming counts too, although it reaches back to before the fault.
     """
     late = query.kind == "event" and reading.tick - query.since > _GAP_ROUNDS * query.every
-    return late or reading.start >= query.since
+    return late or reading.start + reading.cached >= query.since
 
 
 def select_window(readings: Sequence[Reading], query: RecoveryQuery) -> tuple[Reading, ...]:
@@ -312,7 +314,7 @@ def _build_measurement(window: Sequence[Reading], query: RecoveryQuery, bounds: 
     elif hi is not None and not bads:
         # No outage was seen, but one shorter than the longest span may still have occurred.
         hi = max(hi, resolution) if any_not_good else resolution
-    onset = next((reading.start for reading in bads if reading.start >= query.since), None)
+    onset = next((start for reading in bads if (start := reading.start + reading.cached) >= query.since), None)
     return Measurement(
         lo=lo,
         hi=hi,

@@ -24,6 +24,7 @@ from meshkit_chaos.slo import Indicator, Objective
 from meshkit_chaos.verdict.indicators import IndicatorPoint
 from meshkit_chaos.verdict.journal.record import Record
 from meshkit_chaos.verdict.model import Finding, Measurement, VerdictName, worst_verdict
+from meshkit_chaos.verdict.objectives.early_ends import time_cut_by_signal
 from meshkit_chaos.verdict.objectives.estimator import (
     MeasuredInterval,
     NoOutageSeen,
@@ -164,9 +165,16 @@ def _judge_origin(
         result = structs.replace(
             result, sentence=f"{result.sentence}; part of that time may be due to a later injection or revert"
         )
+    if result.verdict == "fail" and objective.type.starts_at == "revert":
+        early = time_cut_by_signal(record, before=origin.begun)
+        if estimate.measurement.lo - early <= estimate.measurement.limit:  # the outage may have ended before the planned revert
+            sentence = f"{result.sentence}; but the run was cancelled, so the revert came up to {format_duration(early)} early"
+            result = structs.replace(result, verdict="inconclusive", sentence=sentence)
     if result.verdict == "fail":
         since, until = estimate.measurement.window
-        values = describe_bad_values((point for point in points if point.start >= since and point.end <= until), indicator)
+        values = describe_bad_values(
+            record, (point for point in points if point.start >= since and point.end <= until), indicator
+        )
         result = structs.replace(result, hint="; ".join(filter(None, [values, result.hint])))
     if result.verdict == "pass" and objective.type.starts_at == "injection":
         result = require_recovery_before_revert(result, record, origin.name, window_query, readings)

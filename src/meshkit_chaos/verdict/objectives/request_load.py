@@ -12,7 +12,7 @@ from functools import cache, partial
 from operator import attrgetter
 from typing import Final
 
-from msgspec import UNSET, structs
+from msgspec import UNSET
 
 from meshkit_chaos.base.formatting import format_count, format_duration
 from meshkit_chaos.slo import Objective
@@ -22,6 +22,7 @@ from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import Cause, CauseKind, PhaseSpan, Record, fault_windows, phase_spans
 from meshkit_chaos.verdict.journal.requests import LoadRequest
 from meshkit_chaos.verdict.model import Finding, RequestFacts
+from meshkit_chaos.verdict.objectives.early_ends import find_planned_end, time_left_in_phase
 from meshkit_chaos.verdict.objectives.stay_phases import find_phase_spans, find_rolling_spans, merge_spans
 from meshkit_chaos.verdict.validity.aborts import outcome_of
 from meshkit_chaos.verdict.validity.late_steps import describe_changed_timing
@@ -83,10 +84,18 @@ def judge_serve(record: Record, objective: Objective) -> Finding:
     facts = _count(requests, objective)
     build, sentence = partial(build, requests=facts), f"{name}: {_describe(facts, objective, period)}"
     is_whole = outcome_of(record) == "completed" and bool(ends)
-    # The rest of a run that ended early could have lowered a share, but not a count.
-    proven = objective if is_whole else _without_shares(objective)
-    if is_missed(requests, proven, shortest_latency):
-        return excuse_miss(build(verdict="fail", sentence=sentence, hint=describe_errors(requests)), record, requests, proven)
+    missing = 0 if is_whole else _count_missing_requests(record, objective, has_finished=bool(ends))
+    if is_missed(requests, objective, shortest_latency, missing=missing):
+        return excuse_miss(
+            build(verdict="fail", sentence=sentence, hint=describe_errors(requests)),
+            record,
+            requests,
+            objective,
+            missing=missing,
+        )
+    if missing and is_missed(requests, objective, shortest_latency):  # no evidence is lacking, so no retry replaces this
+        rest = f"the run ended early, and up to {format_count(missing, 'more request')} could have met the limit"
+        return build(verdict="inconclusive", sentence=f"{sentence}; but {rest}")
     if doubt := next(_find_doubts(record, requests, objective, is_whole=is_whole), None):
         return build(verdict="inconclusive", sentence=f"{sentence}; but {doubt[0]}", hint=doubt[1], lacks_evidence=True)
     return build(verdict="pass", sentence=sentence)
@@ -104,18 +113,26 @@ def requests_needed(objective: Objective) -> int:
     return max((math.ceil(round(1 / share, 6)) for share in shares if share), default=1)
 
 
-def _without_shares(objective: Objective) -> Objective:
-    """Return the objective with only the limits that further requests cannot satisfy again."""
-    share, latency = objective.failed_share, objective.latency if objective.percentile == 100 else UNSET
-    return structs.replace(objective, failed_share=UNSET if share is UNSET or share.value else share, latency=latency)
+def _count_missing_requests(record: Record, objective: Objective, *, has_finished: bool) -> int:
+    """Return how many more requests the objective's phase could have had, if the run had not ended early."""
+    assert record.started is not None
+    workload = next(known for known in record.started.plan.scenario.workloads if known.name == objective.indicator)
+    assert workload.load
+    # A runner that dies loses the requests that are in progress or not yet written.
+    recorded_until = record.requests[workload.name][-1].start - (0 if has_finished else workload.timeout.ns)
+    left = time_left_in_phase(record, objective.during, at=min(recorded_until, find_planned_end(record)), with_actions=True)
+    return math.ceil(workload.load.rate * left / 10**9)
 
 
-def is_missed(requests: Sequence[LoadRequest], objective: Objective, latency_of: Callable[[LoadRequest], float]) -> bool:
-    latencies = list(map(latency_of, requests))
+def is_missed(
+    requests: Sequence[LoadRequest], objective: Objective, latency_of: Callable[[LoadRequest], float], *, missing: int = 0
+) -> bool:
+    """Return whether the requests miss the objective, even if ``missing`` further ones had succeeded at once."""
+    latencies = [*map(latency_of, requests), *[0] * missing]
     failed = latencies.count(math.inf)
     if objective.failed_count is not UNSET and failed > objective.failed_count:
         return True
-    if objective.failed_share is not UNSET and failed > round(objective.failed_share.value * len(requests), 6):
+    if objective.failed_share is not UNSET and failed > round(objective.failed_share.value * len(latencies), 6):
         return True
     return objective.latency is not UNSET and percentile_of(latencies, objective.percentile or 100) > objective.latency.ns
 
@@ -159,7 +176,9 @@ def _describe(facts: RequestFacts, objective: Objective, period: str) -> str:
     return text
 
 
-def excuse_miss(failure: Finding, record: Record, requests: Sequence[LoadRequest], objective: Objective) -> Finding:
+def excuse_miss(
+    failure: Finding, record: Record, requests: Sequence[LoadRequest], objective: Objective, *, missing: int = 0
+) -> Finding:
     """Excuse a miss that disappears once each request is shortened by the time that the test setup can have cost it."""
     used: dict[Cause, None] = {}
     first_failure = next((request for request in requests if request.failed), None)
@@ -193,6 +212,6 @@ def excuse_miss(failure: Finding, record: Record, requests: Sequence[LoadRequest
             return 0
         return math.inf if request.failed and not (request.outcome == "timeout" and lost > own / 2) else own - lost
 
-    if not (behind or find_causes(record)) or is_missed(requests, objective, excused_latency):
+    if not (behind or find_causes(record)) or is_missed(requests, objective, excused_latency, missing=missing):
         return failure
     return excuse(failure, list(used), lost_time(list(used), requests[0].start, record.entries[-1].t))

@@ -48,7 +48,9 @@ def limit_rollout_outages(result: Finding, record: Record, objective: Objective,
         return result
     limit, saved = objective.within or objective.tolerate or Duration(0), find_ticks_saved_by_old_pods(record, indicator)
     for window in windows:
-        during = [one for one in observed_points(record, indicator) if window.intended <= one.start <= (window.injected or 0)]
+        during = [
+            one for one in observed_points(record, indicator) if window.intended <= one.requested <= (window.injected or 0)
+        ]
         where = f"during {window.fault} ({window.node})"
         if objective.within and (longest := _longest_outage(during, ())) > limit.ns:
             sentence = f"{indicator.name} was bad for at least {format_lower_bound(longest)} {where}, over the limit of {limit}"

@@ -19,12 +19,13 @@ from typing import NamedTuple
 from msgspec import UNSET, structs
 
 from meshkit_chaos.base.formatting import format_duration, format_interval, format_share
-from meshkit_chaos.plan.nodes import HoldNode, UntilNode
+from meshkit_chaos.scenario.environment.model import DEFAULT_PAGE_AGE
 from meshkit_chaos.slo import Goodness, Indicator, IndicatorKind, Objective
 from meshkit_chaos.verdict.indicators import IndicatorPoint
 from meshkit_chaos.verdict.journal import events as ev
-from meshkit_chaos.verdict.journal.record import PhaseSpan, Record, fault_windows, phase_spans
+from meshkit_chaos.verdict.journal.record import PhaseSpan, Record, fault_windows
 from meshkit_chaos.verdict.model import Finding, Share, VerdictName
+from meshkit_chaos.verdict.objectives.early_ends import find_planned_end, time_left_in_phase
 from meshkit_chaos.verdict.objectives.estimator import LONGEST_SPAN_ROUNDS
 from meshkit_chaos.verdict.objectives.flapping import account_for_flapping, account_for_short_hold
 from meshkit_chaos.verdict.objectives.origins import observed_points
@@ -44,20 +45,22 @@ class SampleSpan:
     """The period that one sample of an indicator represents, up to the next sample, and its state.
 
     ``sampled`` runs from the sample's first request to its last response. If it is None, the state applies to the whole
-    period.
+    period. ``cached`` is how much older than its request the sample may be.
     """
 
     start: int
     end: int
     state: Goodness
     sampled: tuple[int, int] | None = None
+    cached: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class _Outage:
     """A period in which an indicator was continuously bad, or bad or unknown.
 
-    Sampling leaves its ends uncertain, so ``least`` and ``most`` hold its shortest and longest possible extent.
+    Sampling leaves its ends uncertain, so ``least`` and ``most`` hold its shortest and longest possible extent. ``cached`` is
+    for how long a cached page may have shown the outage after its end.
     """
 
     start: int
@@ -66,6 +69,7 @@ class _Outage:
     most: tuple[int, int]
     unknown: bool
     unfinished: bool
+    cached: int = 0
 
 
 class _Outages(NamedTuple):
@@ -88,7 +92,12 @@ class Tolerance:
     def is_certainly_exceeded(self, outage: _Outage) -> bool:
         """Return whether an outage was certainly longer than is tolerated."""
         if self.given is None:
-            return self._exceeds_default(outage)
+            # A cached page repeats one bad instant in several samples.
+            return (
+                outage.least[1] - outage.least[0] > _TOLERATED_ROUNDS * self.every
+                if outage.cached
+                else self._exceeds_default(outage)
+            )
         return self.given == 0 or outage.least[1] - outage.least[0] > self.given
 
     def is_possibly_exceeded(self, outage: _Outage) -> bool:
@@ -144,18 +153,12 @@ def _lies_within(inner: Sequence[PhaseSpan], outer: Sequence[PhaseSpan]) -> bool
 def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Share) -> bool:
     """Return whether an indicator's bad time may exceed its allowed share of a phase only because the run ended early.
 
-    It might then fit within the phase's planned length. The plan limits the length of the hold phase only.
+    It might then fit within the phase's planned length.
     """
-    if not share.allowed or objective.during == "baseline" or record.started is None or outcome_of(record) == "completed":
+    if not share.allowed or record.started is None or outcome_of(record) == "completed":
         return False
-    aborted = record.first(ev.AbortDecided)
-    entered = {span.phase for span in phase_spans(record) if aborted is None or span.start < aborted[0].t}
-    if {"settle": "verify", "verify": "teardown"}.get(objective.during or "", "settle") in entered:
-        return False
-    done = {event.node for _, event in record.of(ev.HoldDone)} | {event.node for _, event in record.of(ev.ConditionDone)}
-    left = [node for node in record.started.plan.nodes if isinstance(node, HoldNode | UntilNode) and node.id not in done]
-    longest = share.observed + sum((node.lasting if isinstance(node, HoldNode) else node.timeout).ns for node in left)
-    return objective.during != "hold" or share.least <= share.allowed * longest
+    left = time_left_in_phase(record, objective.during, at=find_planned_end(record), with_actions=False)
+    return share.least <= share.allowed * (share.observed + left)
 
 
 def judge_stay_over(
@@ -196,9 +199,9 @@ def judge_stay_over(
         result = account_for_flapping(result, record, objective, indicator, outages=count, tolerated_ns=tolerated[1])
         result = account_for_short_hold(result, objective, tolerated_ns=tolerated[1])
         verdict = result.verdict
-    return (
-        _downgrade_if_stale(result, record, objective, within, tolerance) if verdict == "pass" and kind == "state" else result
-    )
+    if verdict != "pass" or kind != "state":
+        return result
+    return _downgrade_if_stale(result, record, objective, within, tolerance, is_counter=indicator.kind == "event")
 
 
 def _describe_borderline_outage(outages: _Outages, spans: Sequence[PhaseSpan], tolerance: Tolerance) -> str:
@@ -213,15 +216,25 @@ def _describe_borderline_outage(outages: _Outages, spans: Sequence[PhaseSpan], t
 
 
 def _downgrade_if_stale(
-    passed: Finding, record: Record, objective: Objective, points: Sequence[IndicatorPoint], tolerance: Tolerance
+    passed: Finding,
+    record: Record,
+    objective: Objective,
+    points: Sequence[IndicatorPoint],
+    tolerance: Tolerance,
+    *,
+    is_counter: bool,
 ) -> Finding:
     """Make a passed objective inconclusive if its indicator's values were old enough to hide an outage.
 
-    Samples repeat the value of a slow recording rule or scrape job, so this can happen although no sample is missing.
+    Samples repeat the value of a cached page, a slow recording rule or a slow scrape job, so this can happen although no sample
+    is missing. The default age of pages is part of the sampling period.
     """
-    age = max((point.tick - point.start for point in points if point.state == "good"), default=0)
+    good, has_server = [point for point in points if point.state == "good"], record.first(ev.SourceDescribed) is not None
+    age = max((point.tick - point.start if has_server else point.cached for point in good), default=0)
+    if is_counter and not has_server and record.started is not None:
+        age = min(age, record.started.plan.page_age.ns)  # its point reaches back over two pages
     usual = _TOLERATED_ROUNDS * tolerance.every
-    if record.first(ev.SourceDescribed) is None or age <= max(tolerance.given or 0, usual) + usual:
+    if age <= max(tolerance.given or 0, usual, 0 if has_server else DEFAULT_PAGE_AGE.ns) + usual:
         return passed
     sentence = (
         f"it is not known whether {passed.indicator} stayed good during {objective.during or 'the run'}: its values were up to "
@@ -231,6 +244,8 @@ def _downgrade_if_stale(
     hint = (
         "the indicator reads a recording rule or a scrape job that is slower than `every`: query the members' own series, "
         "or raise `tolerate`"
+        if has_server
+        else "shorten the exporter's cache and `metrics.page_age`, use a probe, or raise `tolerate`"
     )
     return structs.replace(passed, verdict="inconclusive", sentence=sentence, hint=hint)
 
@@ -289,12 +304,12 @@ def build_sample_spans(points: Sequence[IndicatorPoint], every: int, kind: Indic
             continue
         missing = later.tick - earlier.tick > _GAP_ROUNDS * every
         until = earlier.tick + every if missing else later.tick
-        yield SampleSpan(earlier.tick, until, earlier.state, (earlier.start, earlier.end))
+        yield SampleSpan(earlier.tick, until, earlier.state, (earlier.start, earlier.end), earlier.cached)
         if missing:
             yield SampleSpan(until, later.tick, "unknown")
     if points and kind == "state":
         last = points[-1]
-        yield SampleSpan(last.tick, last.tick + every, last.state, (last.start, last.end))
+        yield SampleSpan(last.tick, last.tick + every, last.state, (last.start, last.end), last.cached)
 
 
 def bad_share(points: Sequence[IndicatorPoint], span: PhaseSpan, *, every: int, kind: IndicatorKind) -> float:
@@ -337,7 +352,7 @@ def _group_bursts(points: Sequence[IndicatorPoint], every: int) -> Iterator[list
     """
     burst: list[IndicatorPoint] = []
     for earlier, point in zip([*points[:1], *points], points, strict=False):
-        alone = point.tick - earlier.tick > _GAP_ROUNDS * every or point.end - point.start > LONGEST_SPAN_ROUNDS * every
+        alone = point.tick - earlier.tick > _GAP_ROUNDS * every or point.end - point.requested > LONGEST_SPAN_ROUNDS * every
         if burst and (alone or point.state != "bad"):
             yield burst
             burst = []
@@ -479,6 +494,7 @@ def _build_outage(samples: Sequence[SampleSpan], before: SampleSpan | None, afte
         least=least,
         unknown=any(sample.state == "unknown" for sample in samples),
         unfinished=after is None,
+        cached=last.cached,
         most=(
             before.sampled[0] if before is not None and before.sampled else first.start,
             after.sampled[1] if after is not None and after.sampled else last.end,
@@ -551,7 +567,7 @@ def _build_stay_finding(
             "fail": f"{name} did not stay good: {bad} {allowed}{longest}{unknown}",
         }.get(verdict, f"it is not known whether {name} stayed good: {bad}{unknown} {allowed}")
     reasons = describe_unknown_reasons(tuple(points), (spans[0].start, spans[-1].end))
-    hints = [values] if verdict == "fail" and (values := describe_bad_values(points, indicator)) else []
+    hints = [values] if verdict == "fail" and (values := describe_bad_values(record, points, indicator)) else []
     hints += [f"unknown because {reasons}"] if reasons and verdict == "inconclusive" else []
     if verdict == "inconclusive" and (all_points := observed_points(record, indicator)) and all_points[-1].state == "bad":
         hints.append(f"{name} was still bad when the run ended, so the length of that outage is unknown")

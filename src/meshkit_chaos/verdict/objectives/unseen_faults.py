@@ -2,6 +2,7 @@
 
 A subquery or an ``offset`` sees the system only now and then, or late, so the baseline and each fault must last that long. A
 long range can still hold the baseline when the run ends, so the query is also evaluated for a system that stays as it was then.
+An alert cannot fire if the fault ends before its ``for``, or if nothing records a series that it reads.
 """
 
 import math
@@ -13,8 +14,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshkit_chaos.base.formatting import format_duration
-from meshkit_chaos.slo import Duration, Indicator
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.slo import Duration, Indicator, Objective
+from meshkit_chaos.slo.objective import PENDING_HINT
 from meshkit_chaos.slo.promql import Evaluator, PromQLError, Series, SeriesLike, Storage, parse
+from meshkit_chaos.slo.promql.recording_rules import UNDEFINED_SERIES_HINT
 from meshkit_chaos.slo.promql.shape import blind_time_ns
 from meshkit_chaos.slo.promql.target_labels import PrometheusView
 from meshkit_chaos.verdict.indicators import IndicatorTracker, JournalFacts, probes_by_name
@@ -30,15 +35,47 @@ _SPACING_GROWTH: Final = 1.25
 _EVALUATIONS: Final = 8
 
 
-def require_visible_fault(result: Finding, record: Record, indicator: Indicator) -> Finding:
-    """Make a passed objective or rollback check inconclusive if its indicator's query was too slow for the run."""
+def require_visible_fault(result: Finding, record: Record, indicator: Indicator, objective: Objective | None = None) -> Finding:
+    """Make a passed objective or rollback check inconclusive if its indicator had no chance to turn bad."""
     if result.verdict != "pass" or indicator.kind != "state" or not fault_windows(record):
         return result
     doubt = record.cached(f"slow query {indicator!r}", lambda: _find_doubt(record, indicator))
+    if doubt is None and record.started is not None and record.started.plan.alerts_need_a_chance:
+        doubt = _find_undefined_series(record, record.started.plan, indicator) or _find_pending_alert(
+            record, indicator, objective
+        )
     if doubt is None:
         return result
     sentence = f"{indicator.name} could not have seen the fault: {doubt[0]}"
     return replace(result, verdict="inconclusive", sentence=sentence, hint=doubt[1], measured=None, share=None)
+
+
+def _find_undefined_series(record: Record, plan: Plan, indicator: Indicator) -> tuple[str, str] | None:
+    """Name a recorded series that the query reads, although no rule file defines it and no source ever had it."""
+    declared = plan.environment.metrics.names if plan.environment.metrics is not None else ()
+    for name in parse(indicator.query).metric_names:
+        if ":" in name and name not in declared and not record.samples.named(name):
+            return f"it reads the recorded series {name}, which no rule file defines", UNDEFINED_SERIES_HINT
+    return None
+
+
+def _find_pending_alert(record: Record, indicator: Indicator, objective: Objective | None) -> tuple[str, str] | None:
+    """Describe an alert that was still pending when a fault was reverted, unless the objective allows that."""
+    if objective is None or objective.pending == "allowed" or objective.during == "baseline" or not indicator.pending_for:
+        return None
+    points = observed_points(record, indicator)
+    for window in fault_windows(record):
+        if window.revert_intended is None or (window.fault in CATALOGUE and not CATALOGUE[window.fault].lasts):
+            continue  # the outage of a restart ends by itself
+        # A cached page may show the state before the revert only afterwards.
+        last = bisect_right(points, window.revert_intended, key=lambda point: point.end)
+        at_end = [*points[last - 1 : last], *(point for point in points[last:] if point.start < window.revert_intended)]
+        for point in at_end:
+            if point.state == "good" and point.pending_since is not None:
+                lasted = format_duration(point.tick - point.pending_since)
+                waited = f"{lasted} of its `for: {indicator.pending_for}`"
+                return f"the alert was still pending when {window.node} ended, after {waited}", PENDING_HINT
+    return None
 
 
 def _find_doubt(record: Record, indicator: Indicator) -> tuple[str, str] | None:

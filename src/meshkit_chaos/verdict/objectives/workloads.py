@@ -385,14 +385,14 @@ def _find_unbounded_loss(result: HistoryResult, may_lose: int) -> str:
 def _is_everything_lost(result: HistoryResult) -> bool:
     """Return whether the final read lacks every acknowledged write, or every write to one key."""
     return result.emptied or any(
-        anomaly.kind == "lost" and len(anomaly.affected) == result.acknowledged for anomaly in result.anomalies
+        anomaly.kind == "lost" and len(anomaly.affected) >= result.acknowledged for anomaly in result.anomalies
     )
 
 
 def _precedes_faults(record: Record, lost: Anomaly, *, by: int) -> bool:
     """Return whether every lost write was acknowledged more than ``by`` ns before the first fault."""
     began = min((one.intended for one in fault_windows(record)), default=0)
-    return all((one.end_ns or 0) + by < began for one in lost.suspects or lost.affected)
+    return all((one.end_ns or one.start_ns or 0) + by < began for one in lost.suspects or lost.affected)
 
 
 def _shortest_loss(lost: Anomaly) -> int:

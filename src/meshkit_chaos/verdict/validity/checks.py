@@ -142,7 +142,9 @@ def _steady_state_checks(record: Record, span: PhaseSpan) -> list[tuple[int, ev.
 
 def _judge_steady_indicator(record: Record, scenario: Scenario, indicator: Indicator, span: PhaseSpan) -> Finding:
     """Judge whether one indicator was good throughout the baseline ``span``, and add hints if it was not."""
-    points = drop_lost_points([one for one in series_of(record, indicator) if one.start >= span.start and one.end <= span.end])
+    points = drop_lost_points(
+        [one for one in series_of(record, indicator) if one.requested >= span.start and one.end <= span.end]
+    )
     checked = [(seq, event) for seq, event in _steady_state_checks(record, span) if event.indicator == indicator.name]
     evidence = (span.seq, *(seq for seq, _ in checked))
     live_failure = next((event.detail for _, event in checked if not event.held), "")
@@ -194,7 +196,7 @@ def _steadiness_verdict(
     name = indicator.name
     bad = [point for point in points if point.state == "bad"]
     if any(point.state == "good" for point in points):
-        points = [point for point in points if point.start >= required.start or point.state == "bad"]
+        points = [point for point in points if point.requested >= required.start or point.state == "bad"]
     unknown = [point for point in points if point.state == "unknown"]
     good = len(points) - len(bad) - len(unknown)
     if bad:

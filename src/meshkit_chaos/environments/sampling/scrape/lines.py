@@ -1,6 +1,6 @@
 """A parser for single lines of the Prometheus text format and of OpenMetrics.
 
-A line that Prometheus rejects raises ``MalformedLine`` with the reason. What Prometheus tolerates beyond the specifications
+A line that Prometheus 3 rejects raises ``MalformedLine`` with the reason. What Prometheus tolerates beyond the specifications
 (extra blanks, labels without a comma between them) is tolerated too. Names may be any quoted text, as in Prometheus 3:
 ``{"http.requests","service.name"="a"} 1``.
 
@@ -78,7 +78,7 @@ OPENMETRICS: Final = Dialect(
     metadata=re.compile(rf"\# (?:TYPE {_NAMED} (?:{_OPENMETRICS_TYPES})|HELP {_NAMED} .*+|UNIT {_NAMED} .*+)", re.ASCII),
     sample=re.compile(
         rf"(?P<head>(?:{_METRIC}(?:{_BRACED})?|{_BRACED})) (?P<value>[^ ]++)(?: (?P<instant>(?!\#)[^ ]++))?"
-        rf"(?P<exemplar> \# {_BRACED} [^ ]++(?: [^ ]++)?)?",
+        rf"(?: \# {_BRACED} [^ ]++(?: [^ ]++)?)?",
         re.ASCII,
     ),
     label=re.compile(rf"(?:\A|(?<!\A),)(?P<name>{_LABEL}|{_QUOTED})(?:=(?P<value>{_QUOTED}))?", re.ASCII),
@@ -86,7 +86,6 @@ OPENMETRICS: Final = Dialect(
     multiline_values=False,
 )
 _UNIT: Final = re.compile(rf"\# UNIT (?P<name>{_METRIC}) (?P<unit>.*+)", re.ASCII)
-_EXEMPLAR_SUFFIXES: Final = ("_total", "_bucket")
 _NUMBER: Final = re.compile(
     r"[+-]?(?:[0-9]++(?:\.[0-9]*+)?|\.[0-9]++)(?:[eE][+-]?[0-9]++)?|[+-]?inf(?:inity)?|nan", re.ASCII | re.IGNORECASE
 )
@@ -106,8 +105,6 @@ def parse_line(line: str, dialect: Dialect) -> PageSample | None:
     if found is None:
         raise MalformedLine(_describe_syntax_error(line))
     name, labels = _parse_name_and_labels(found["head"], dialect)
-    if dialect.timestamps_in_seconds and found["exemplar"] and not name.endswith(_EXEMPLAR_SUFFIXES):
-        raise MalformedLine(f"{name} has an exemplar, which only counters and buckets may have")
     return PageSample(name, labels, _parse_number(found["value"]), _parse_timestamp(found["instant"], dialect))
 
 
