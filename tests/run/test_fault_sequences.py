@@ -201,7 +201,7 @@ def test_a_member_that_dies_under_a_network_fault_died_by_itself(tmp_path: Path)
     ("may_exit", "dies", "allowed"), [("target", "node-2", True), ("node-3", "node-3", True), ("target", "node-3", False)]
 )
 def test_a_member_may_exit_if_the_step_allows_it(tmp_path: Path, moment: type, may_exit: str, dies: str, allowed: bool) -> None:
-    """An allowed exit, during the fault or after it, is noted and undone. Any other exit still prevents a pass."""
+    """An allowed exit, during the fault or after it, is noted and undone. Any other exit is a crash."""
 
     def die(run_: Staged, entry: ev.Entry) -> None:
         if isinstance(entry.event, moment):
@@ -210,7 +210,7 @@ def test_a_member_may_exit_if_the_step_allows_it(tmp_path: Path, moment: type, m
     steps = f"[{{fault: latency, target: {{names: [node-2]}}, with: {{delay: 50ms}}, hold: 3s, may_exit: [{may_exit}]}}]"
     ran = run(tmp_path, steps, staged=Staged(interfere=die))
     assert [event.where for _, event in ran.record.of(ev.ProblemNoted)] == [dies] * allowed
-    assert (ran.verdict.verdict == "pass", ran.verdict.environment == "clean") == (allowed, allowed)
+    assert (ran.verdict.verdict, ran.verdict.environment) == ("pass" if allowed else "fail", "clean")
 
 
 def test_repeat_starts_at_fixed_intervals(tmp_path: Path) -> None:

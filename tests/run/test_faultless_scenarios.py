@@ -78,7 +78,7 @@ def test_member_that_dies_by_itself_is_no_pass_but_clean(tmp_path: Path, deploye
     ran = run_virtual(tmp_path / "run", faultless_yaml(), staged=Staged(interfere=die, deployed=deployed))
     assert ran.verdict.environment == "clean"
     assert ran.said("member-died-node-2") == golden
-    assert ran.verdict.verdict != "pass"
+    assert ran.verdict.verdict == ("fail" if deployed else "inconclusive")
 
 
 def test_faultless_runs_are_repeated_and_combined(tmp_path: Path) -> None:

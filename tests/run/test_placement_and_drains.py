@@ -127,7 +127,7 @@ def test_moved_member_counts_normally(tmp_path, monkeypatch, trouble):
     if trouble == "crash":
         staged.interfere = virtual_runs.on_nth_event(ev.FaultInjected, lambda run: run.mesh.later(3, Kill("node-3")))
     ran = run_virtual(tmp_path, text("drain-node", "node: c"), staged=staged)
-    assert ran.verdict.verdict == ("inconclusive" if trouble else "pass")
+    assert ran.verdict.verdict == {"": "pass", "silent": "inconclusive", "crash": "fail"}[trouble]
     assert bool(ran.record.last(ev.MemberDied)) == (trouble == "crash")
     (window,) = fault_windows(ran.record)
     assert trouble or window.undone >= window.revert_intended

@@ -218,7 +218,7 @@ def test_members_count_as_faulted_from_the_intent_on(tmp_path: Path) -> None:
 
     def look(entry: ev.Entry) -> None:
         if isinstance(entry.event, ev.FaultIntended):
-            asyncio.get_running_loop().call_soon(lambda: held.append(engine._expected_unavailable()))
+            asyncio.get_running_loop().call_soon(lambda: held.append(engine._expected_to_end()))
             loop._ready.rotate(1)  # type: ignore[attr-defined]  # run it first, like a check that was already scheduled
 
     with Journal.create(tmp_path / "run", clock) as journal:

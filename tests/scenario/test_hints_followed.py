@@ -27,7 +27,7 @@ DECISIONS: Final = (
     r"add `promql:`, `alert:` or `probe:`|repeat fewer times, or split the scenario|scrape them directly: .*",
     r"set `regression: on` in the requirements that should be.*|no template is available .*",
     # only the user knows what the scenario should say
-    r"add `send` and `expect` to the `tcp` check .*",
+    r"add `send` and `expect` to the `tcp` check .*|add the indicator `reloaded: .*",
     r"set 'expect' to a string that the response must contain|.*sha256sum.*",
     r"use lower-case letters, digits and '-'.*|.*letters, digits and '_'.*|for a binary protocol, .*",
     (

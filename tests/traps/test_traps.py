@@ -334,7 +334,7 @@ def test_trap_14_target_disappears(tmp_path: Path) -> None:
 
 
 def test_trap_14_untargeted_member_dies(tmp_path: Path) -> None:
-    """An untargeted member that dies is reported and prevents a pass, even if it comes back."""
+    """An untargeted member that dies fails the run, even if it comes back."""
 
     def die(run: Staged) -> None:
         run.mesh.mesh.change(Kill("node-3"), round(run.mesh_time * 1e9))
@@ -342,8 +342,8 @@ def test_trap_14_untargeted_member_dies(tmp_path: Path) -> None:
         run.loop.call_later(1.0, lambda: run.mesh.mesh.change(Start("node-3"), round(run.mesh_time * 1e9)))
 
     invoked = invoke(tmp_path / "out", staged=Staged(interfere=on_nth_event(ev.EffectObserved, die)))
-    check_not_a_pass(invoked, code=2, verdict=_first_verdict(invoked))
-    assert "node-3" in all_findings_text(invoked)
+    check_not_a_pass(invoked, code=1, verdict="fail")
+    assert "node-3 crashed" in all_findings_text(invoked)
 
 
 def test_trap_15_failure_then_success(tmp_path: Path) -> None:

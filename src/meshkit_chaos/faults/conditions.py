@@ -43,6 +43,7 @@ class Figure(StrEnum):
     DISK_FILLED = "taken"
     CLOCK_OFFSET = "seconds ahead"
     CLOCK_OFFSET_REQUESTED = "seconds ahead as asked"
+    CLOCK_UNCERTAINTY = "seconds of uncertainty"
     CLOCK_DRIFT = "gains a second"
     CLOCK_DRIFT_REQUESTED = "gains a second as asked"
     CLOCK_READERS = "processes that read it"

@@ -233,13 +233,15 @@ def find_key_measurement(repetition: Repetition, runs: Iterable[Verdict]) -> Key
 
 
 def explain_scenario_verdict(repetition: Repetition, runs: Sequence[Verdict]) -> str:
-    """Return why a scenario has its verdict: the reason of its only run, or the summary of its repeated runs.
+    """Return why a scenario has its verdict: the reason of its only run, or the summary of its runs and the last failure.
 
     If the runs varied the injection time, the text adds which times they covered, because a pass proves nothing about other
     times.
     """
     only = runs[0] if len(runs) == len(repetition.runs) == 1 else None
     why = explain_run_verdict(only) if only and only.verdict == repetition.verdict else repetition.sentence
+    if only is None and repetition.verdict == "fail" and (failed := [run for run in runs if run.verdict == "fail"]):
+        why += f": {explain_run_verdict(failed[-1])}"
     return f"{why}; {repetition.struck.sentence}" if repetition.struck is not None else why
 
 

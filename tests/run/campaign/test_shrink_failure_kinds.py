@@ -13,7 +13,7 @@ def kinds(verdict="pass", anomaly="", *checks):
     facts = HistoryFacts(operations=2, acknowledged=2, anomalies={anomaly: 1}, lost_for=None, may_lose=0, witness=())
     own = Finding(about="objective", id="it", verdict=verdict, sentence="", history=facts if anomaly else UNSET)
     others = (Finding(about="outcome", id=name, verdict="fail", sentence="") for name in checks)
-    return kinds_of_failure(SimpleNamespace(findings=(own, *others)), "it")
+    return kinds_of_failure(SimpleNamespace(findings=(own, *others), verdict="fail"), "it")
 
 
 def test_each_way_of_failing_is_its_own_kind():
@@ -23,7 +23,8 @@ def test_each_way_of_failing_is_its_own_kind():
         kinds("fail", "lost"),
         kinds("fail", "stale"),
         kinds("pass", "", "start-failed-a"),
-        kinds("pass", "", "x"),
+        kinds("pass", "", "verify-x"),
+        kinds("pass", "", "member-died-a"),
     ]
     assert all(ways)
     assert not any(first & second for first, second in combinations(ways, 2))

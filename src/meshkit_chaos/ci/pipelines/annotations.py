@@ -7,11 +7,11 @@ Text from YAML files and from the system under test is escaped, so that it canno
 from collections.abc import Iterator
 from typing import Final
 
-from meshkit_chaos.base.escaping import one_line, truncate
+from meshkit_chaos.base.escaping import abridge, one_line
 from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.ci.pipelines.platforms.interface import Level
 from meshkit_chaos.ci.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.report.labels import URGENCY, VERDICT_LABELS
+from meshkit_chaos.report.labels import URGENCY, VERDICT_LABELS, explain_scenario_verdict
 from meshkit_chaos.verdict.model import InvocationVerdict, Repetition
 
 MAX_ANNOTATIONS: Final = 10
@@ -27,7 +27,7 @@ def format_annotations(invocation: InvocationVerdict, *, platform: str) -> str:
     """
     line = PLATFORMS[platform].annotation
     return "".join(
-        f"{line(level, truncate(one_line(text), _MAX_TEXT_LENGTH))}\n" for level, text in _collect_annotations(invocation)
+        f"{line(level, abridge(one_line(text), _MAX_TEXT_LENGTH))}\n" for level, text in _collect_annotations(invocation)
     )
 
 
@@ -36,7 +36,7 @@ def _collect_annotations(invocation: InvocationVerdict) -> Iterator[tuple[Level,
     not_passed = sorted(
         (item for item in invocation.scenarios if item.verdict != "pass"), key=lambda item: URGENCY[item.verdict]
     )
-    texts = [_describe_scenario(item) for item in not_passed]
+    texts = [_describe_scenario(item, invocation) for item in not_passed]
     if invocation.environment == "dirty":
         texts.insert(0, "The environment was left dirty: a fault may still be active")
     if not texts and invocation.verdict != "pass":
@@ -50,9 +50,10 @@ def _collect_annotations(invocation: InvocationVerdict) -> Iterator[tuple[Level,
     yield from (("warning", text) for text in _limit_annotations(flaky))
 
 
-def _describe_scenario(result: Repetition) -> str:
+def _describe_scenario(result: Repetition, invocation: InvocationVerdict) -> str:
     """Return one line with a scenario's verdict, id and explanation."""
-    return f"{VERDICT_LABELS[result.verdict]}: {result.scenario}: {result.sentence}"
+    why = explain_scenario_verdict(result, [run for run in invocation.runs if run.run in result.runs])
+    return f"{VERDICT_LABELS[result.verdict]}: {result.scenario}: {why}"
 
 
 def _limit_annotations(texts: list[str]) -> list[str]:

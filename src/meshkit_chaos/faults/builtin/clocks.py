@@ -43,7 +43,7 @@ def _check_clock_moved(_aim: Aim, reading: Reading) -> str | None:
     if Figure.UNOBSERVABLE in figures:
         return "the member has run out of file descriptors, so libfaketime falls back to the machine's time"
     ahead, expected = figures[Figure.CLOCK_OFFSET], figures[Figure.CLOCK_OFFSET_REQUESTED]
-    if abs(ahead - expected) > _OFFSET_TOLERANCE_S:
+    if abs(ahead - expected) > _OFFSET_TOLERANCE_S + figures.get(Figure.CLOCK_UNCERTAINTY, 0):
         return f"the member's clock is ahead by {ahead:.3f} s; expected {expected:.3f} s"
     gains, expected_gain = figures[Figure.CLOCK_DRIFT], figures[Figure.CLOCK_DRIFT_REQUESTED]
     if abs(gains - expected_gain) > abs(expected_gain) * _DRIFT_TOLERANCE:

@@ -718,7 +718,7 @@ class Engine:
         died = tuple(self._deaths.detect(states, under_fault | self._expected_to_end()))
         for event in died:
             if isinstance(event, ev.MemberDied):
-                await self._executor.record_death(event)
+                await self._executor.record_death(event, was_running=event.member in self._deaths.seen_running)
             else:
                 self.emit(event)
         deployed = any(isinstance(event, ev.MemberDied) and event.detail.startswith(ev.REDEPLOYED) for event in died)

@@ -146,11 +146,13 @@ class FaultExecutor:
         }
         return frozenset(name for node in harmless for name in proofs[node].members) - others
 
-    async def record_death(self, death: ev.MemberDied) -> None:
+    async def record_death(self, death: ev.MemberDied, *, was_running: bool = True) -> None:
         """Record that a member of the system ended, with its exit if the run deployed it and can therefore blame it."""
         is_of_system = death.member in (*self._plan.capabilities.members, *self._plan.environment.dependency_names)
         if self._deploys and is_of_system and not death.detail.startswith(ev.REDEPLOYED):
-            death = structs.replace(death, exit=await read_exit(self._environment, death.member) or UNSET)
+            death = structs.replace(
+                death, exit=await read_exit(self._environment, death.member, was_running=was_running) or UNSET
+            )
         self._emit(death)
 
     @property

@@ -12,14 +12,20 @@ from meshkit_chaos.faults import MemberState
 from meshkit_chaos.verdict.journal import events as ev
 
 
-async def read_exit(environment: Environment, member: str) -> ev.MemberExit | None:
-    """Return how a member ended, as far as the environment can tell, or None if it did not end by itself."""
+async def read_exit(environment: Environment, member: str, *, was_running: bool) -> ev.MemberExit | None:
+    """Return how a member ended, or None if nothing shows that it ended by itself.
+
+    Without an exit code, that takes a member that ``was_running`` since its last fault. The revert may never have started it.
+    """
+    ended: ev.MemberExit | None = ev.MemberExit()
     if isinstance(environment, ReadsExits):
         try:
-            return await environment.last_exit(member)
+            ended = await environment.last_exit(member)
         except EnvironmentProblem:
             return None
-    return ev.MemberExit(output=await environment.last_output(member) if isinstance(environment, ReadsOutput) else "")
+    elif isinstance(environment, ReadsOutput):
+        ended = ev.MemberExit(output=await environment.last_output(member))
+    return ended if ended is not None and (was_running or ended.code is not None) else None
 
 
 class DeathDetector:
@@ -32,6 +38,8 @@ class DeathDetector:
         self._before = before
         self._identities = {member: state.identity for member, state in before.items()}
         self.dead: set[str] = set()
+        self.seen_running = {member for member, state in before.items() if state.up}
+        """The members that were seen running since their last fault."""
         self._targeted: set[str] = set()
         self._may_exit: set[str] = set()
 
@@ -42,6 +50,7 @@ class DeathDetector:
     def expect_fault(self, members: Collection[str]) -> None:
         """Note that a fault is about to affect these members, so the run itself may replace their processes."""
         self._targeted |= set(members)
+        self.seen_running -= set(members)
         for member in members:
             self._identities.pop(member, None)
 
@@ -62,6 +71,8 @@ class DeathDetector:
                     yield ev.ProblemNoted(where=member, message="it exited by itself, which `may_exit` allows")
                 else:
                     yield ev.MemberDied(member=member, detail=detail)
+            elif state.up:
+                self.seen_running.add(member)
             self._identities[member] = state.identity
 
     def _describe_death(self, member: str, old_identity: str, state: MemberState) -> str:

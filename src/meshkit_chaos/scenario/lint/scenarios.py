@@ -32,7 +32,7 @@ from meshkit_chaos.scenario.model import (
 )
 from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Duration, Objective
-from meshkit_chaos.slo.probe import CONNECT_ONLY_HINT
+from meshkit_chaos.slo.probe import CONNECT_ONLY_HINT, CertificateCheck
 
 _FAULTLESS_HINT = "add a step: {fault: kill, …}; or write {stay: %s, during: hold}"
 
@@ -163,6 +163,22 @@ def _stalls_a_member(step: FaultStep) -> bool:
     return fault is not None and step.target.dependency is None and not _STALLING_LEVERS.isdisjoint(fault.pulls)
 
 
+def lint_unchecked_reload(draft: ScenarioDraft) -> None:
+    """Warn about a rotated certificate if the scenario would also pass when the member never reloads it."""
+    probes = (indicator.probe for indicator in draft.scenario.indicators if indicator.probe is not None)
+    if any(isinstance(probe.check, CertificateCheck) for probe in probes):
+        return
+    for placed in draft.steps:
+        step = placed.step
+        if isinstance(step, FaultStep) and step.fault == "certificate-rotated" and not step.parameters.get("restart"):
+            placed.at.child("fault").report(
+                "MC160",
+                "no objective checks that the member serves the new certificate",
+                hint="add the indicator `reloaded: {probe: {certificate: true}}`, and an objective such as "
+                "{stay: reloaded, during: hold, tolerate: 2s}",
+            )
+
+
 _LINK_CUTTING_FAULTS: Final = frozenset({"partition", "port-blocked"})
 
 
@@ -265,6 +281,7 @@ def lint_scenarios(
         lint_faultless_scenario(draft)
         lint_undetectable_client_faults(draft, context.environment)
         lint_connect_only(draft)
+        lint_unchecked_reload(draft)
         lint_multiple_series(draft, measured, warned)
         lint_steps(draft, context.environment)
     lint_name_spellings(drafts)

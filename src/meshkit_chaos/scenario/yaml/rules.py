@@ -342,6 +342,13 @@ _TABLE: Final = (
         reason="With `rules`, an indicator's `alert` must name exactly one alert of a readable Prometheus rule file.",
         bad="{rules: alerts.yaml, alert: NoLaeder}", good="{rules: alerts.yaml, alert: NoLeader}",
     ),
+    Rule(
+        id="MC160", name="unchecked-reload", severity="warning",
+        reason="`certificate-rotated` has taken effect once the file is replaced. Without an objective on a `certificate` "
+        "probe, a member that never reloads its certificate passes.",
+        bad="objectives: [{stay: healthy, during: hold}]",
+        good="objectives: [{stay: healthy, during: hold}, {stay: reloaded, during: hold, tolerate: 2s}]",
+    ),
     *OTHER_FILE_RULES,
 )  # fmt: skip
 

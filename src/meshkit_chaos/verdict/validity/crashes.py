@@ -3,7 +3,6 @@
 A crash is a failure only in an environment that the run deployed, because others can stop the members of a running system.
 """
 
-import signal
 from collections.abc import Iterator
 from typing import Final
 
@@ -18,8 +17,11 @@ from meshkit_chaos.verdict.model import Finding, VerdictName
 from meshkit_chaos.verdict.validity.machine_load import find_shortages
 from meshkit_chaos.verdict.validity.outside_changes import find_outside_changes
 
-_SIGNAL_NAMES: Final = {128 + number: number.name for number in signal.Signals}
-"""The signals by the exit code that shells and container runtimes report for them."""
+_SIGNAL_NAMES: Final = {
+    132: "SIGILL", 133: "SIGTRAP", 134: "SIGABRT", 135: "SIGBUS", 136: "SIGFPE", 137: "SIGKILL", 139: "SIGSEGV", 141: "SIGPIPE",
+    143: "SIGTERM",
+}  # fmt: skip
+"""The usual fatal signals, by the exit code that shells and container runtimes report for them on Linux."""
 _SENT_BY_OTHERS: Final = ("SIGKILL", "SIGTERM")
 _MAY_EXIT_HINT: Final = "; if you expect this exit, for example after a failed health check, add `may_exit` to the step"
 

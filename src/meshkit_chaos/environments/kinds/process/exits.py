@@ -7,10 +7,10 @@ import struct
 import subprocess
 import weakref
 from collections import defaultdict, deque
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from typing import Final
 
-from meshkit_chaos.environments.commands.processes import MarkedProcess, pidfd_open
+from meshkit_chaos.environments.commands.processes import pidfd_open
 
 # From linux/pidfd.h. Linux keeps the wait status of any process in its pidfd since 6.15.
 _PIDFD_GET_INFO: Final = 0xC040FF0B
@@ -21,11 +21,11 @@ _PIDFD_INFO: Final = struct.Struct("Q52xi")
 class _MainProcess:
     """A member's main process, of which the exit code can still be read after it has gone."""
 
-    def __init__(self, process: MarkedProcess, child: subprocess.Popen[bytes] | None) -> None:
-        self.identity, self._child, self._pidfd = process.identity, child, -1
+    def __init__(self, pid: int, child: subprocess.Popen[bytes] | None) -> None:
+        self.pid, self._child, self._pidfd = pid, child, -1
         if child is None:
             with contextlib.suppress(OSError):
-                self._pidfd = pidfd_open(process.pid)
+                self._pidfd = pidfd_open(pid)
                 weakref.finalize(self, os.close, self._pidfd)
 
     def read_status(self) -> int | None:
@@ -45,14 +45,13 @@ class ExitCodes:
     def __init__(self) -> None:
         self._newest: defaultdict[str, deque[_MainProcess]] = defaultdict(lambda: deque(maxlen=2))
 
-    def follow(self, process: MarkedProcess, children: Mapping[int, subprocess.Popen[bytes]]) -> None:
-        """Note a member's current main process. ``children`` are the processes that we started, by pid."""
-        newest = self._newest[process.member]
-        if all(known.identity != process.identity for known in newest):
-            newest.append(_MainProcess(process, children.get(process.pid)))
+    def follow(self, member: str, pid: int, child: subprocess.Popen[bytes] | None) -> None:
+        """Note a member's current main process, which is a ``child`` if we started it."""
+        if all(known.pid != pid for known in self._newest[member]):
+            self._newest[member].append(_MainProcess(pid, child))
 
-    def last(self, member: str, *, running: Collection[str]) -> int | None:
-        """Return the exit code of a member's newest main process whose identity is not ``running``, as a shell reports it."""
-        ended = next((process for process in reversed(self._newest[member]) if process.identity not in running), None)
+    def last(self, member: str, *, running: Collection[int]) -> int | None:
+        """Return the exit code of a member's newest main process that is not ``running``, as a shell reports it."""
+        ended = next((process for process in reversed(self._newest[member]) if process.pid not in running), None)
         status = ended.read_status() if ended is not None else None
         return 128 - status if status is not None and status < 0 else status

@@ -139,6 +139,8 @@ class MemberProcesses:
         self._children[child.pid] = child
         if member:
             self.spawned[member], self.spawned_at[member] = child, SystemClock().monotonic_ns()
+            with self._scanning:
+                self._exit_codes.follow(member, child.pid, child)
             self.launches.record(member, self._launch_argv(self.specs[member]), pid=child.pid)
 
     async def finish_launch(self, members: Iterable[str]) -> None:
@@ -159,7 +161,8 @@ class MemberProcesses:
             for process in process_lookup_by_marker.find_marked(self._marker):
                 found[process.member] = (*found.get(process.member, ()), process)
             for member in found.keys() & self.specs.keys() if self.spawned else ():
-                self._exit_codes.follow(found[member][0], self._children)
+                main = found[member][0].pid
+                self._exit_codes.follow(member, main, self._children.get(main))
             live = {process.identity: process for processes in found.values() for process in processes}
             self._known = live | {key: one for key, one in self._known.items() if key not in live and is_exiting(one)}
         return found
@@ -187,7 +190,7 @@ class MemberProcesses:
         """Return the exit code of a member's latest main process that ended, if it is known. Raises EnvironmentProblem."""
         await self.wait_for_exiting(member)
         for _ in range(_MAX_VISIBILITY_POLLS):  # a daemon's code is known once init has reaped it
-            running = {process.identity for process in await self.of_member(member)}
+            running = {process.pid for process in await self.of_member(member)}
             if (code := self._exit_codes.last(member, running=running)) is not None:
                 return code
             await asyncio.sleep(_VISIBILITY_POLL_S)

@@ -86,6 +86,7 @@ class ClockShiftHandler:
                 return None
             return {
                 Figure.CLOCK_OFFSET: round(reading.ahead / 1e9, 6),
+                Figure.CLOCK_UNCERTAINTY: round(reading.uncertainty / 1e9, 6),
                 Figure.CLOCK_OFFSET_REQUESTED: round(shift.at(now) / 1e9, 6),
                 Figure.CLOCK_DRIFT: round(await clock.measure_drift(shift.gains / 1e9), 6) if shift.gains else 0.0,
                 Figure.CLOCK_DRIFT_REQUESTED: shift.gains / 1e9,
