@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 import pytest
 from in_process_cli import command
+from msgspec import structs
 
 from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.base.redaction.credentials import format_command
@@ -112,6 +113,15 @@ def test_a_value_beside_its_name_is_masked(text):
     assert masked == Redactor().text(masked) == re.sub(r"<[^>]*>", "[secret]", text)
 
 
+def test_a_message_about_a_member_stays_readable(environment):
+    """The same name still marks a credential in JSON, and in a member's own log."""
+    member = structs.replace(environment.members[0], name="auth-token")
+    redactor = build_redactor(structs.replace(environment, members=(member,)))
+    message = "auth-token: unreachable\npass: one-leader recovered"
+    assert redactor.text(f'{message} {{"auth-token": "abc"}}') == f'{message} {{"auth-token": "[secret]"}}'
+    assert redactor.data(b"auth-token: abc") == b"auth-token: [secret]"
+
+
 def test_masked_json_stays_valid_and_redact_overrides_names():
     """A masked number becomes a string."""
     redactor = Redactor(names={"pin": True, "page_token": False})
@@ -137,7 +147,8 @@ def test_values_of_ignored_env_files_are_masked(tmp_path, environment):
     (tmp_path / ".env").write_text(f'{plain}export STRIPE="made-up-1" # comment\nADMIN_PASSWORD=madeup\n')
     (tmp_path / "private/prod.env").write_text("HOOK=https://chat.example.org/made-up-2\n")
     (tmp_path / "defaults.env").write_text("RELEASE=public-1\n")
-    redactor = Secrets.from_description(environment).redactor
+    (tmp_path / "chaos").mkdir()
+    redactor = Secrets.from_description(structs.replace(environment, path=str(tmp_path / "chaos/shop.yaml"))).redactor
     assert "made" not in redactor.text("made-up-1 madeup https://chat.example.org/made-up-2")
     kept = "production 1000000 db.example.org:5432 db-primary a1-b2-c3 public-1"
     assert redactor.text(kept) == kept

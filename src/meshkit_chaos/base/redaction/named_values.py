@@ -5,7 +5,7 @@ The text is read once, from left to right, so the time is linear in its length.
 
 import re
 import string
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.base.redaction.credentials import MASK, REFERENCE, is_literal, mask
@@ -49,14 +49,18 @@ _MAX_INDENT: Final = 80
 _MAX_REREAD_LENGTH: Final = 80
 
 
-def mask_named_values(text: str, names: Mapping[str, bool]) -> str:
-    """Mask each value whose name marks a credential. ``names`` overrides whether a name does."""
-    parts, copied, position = [], 0, 0
+def mask_named_values(text: str, names: Mapping[str, bool], *, subjects: Container[str] = ()) -> str:
+    """Mask each value whose name marks a credential. ``names`` overrides whether a name does.
+
+    ``subjects`` are names that introduce a message, as in ``rotate-secret: the run failed``.
+    """
+    parts, copied, position = list[str](), 0, 0
     for named in _find_names(text, (*STEMS, *names)):
         name = (named["name"] or named["option"]).lstrip("-")
         if named.start() < position or not names.get(name, may_name_credential(name)):
             continue
-        if (found := _VALUE.match(text, named.end())) is None:
+        is_subject = name in subjects and named["sign"] == ":" and not named["closed"]
+        if is_subject or (found := _VALUE.match(text, named.end())) is None:
             continue
         start, end = _value_span(name, named, found)
         value, position = text[start:end], end

@@ -1,7 +1,7 @@
 """The filter that removes declared secrets and credentials from text and from settings. No ``repr`` contains a value."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Final
 
 from meshkit_chaos.base.redaction.credentials import MASK, REFERENCE, is_literal, mask, mask_positions
@@ -83,6 +83,8 @@ class Redactor:
         self._names = names or {}
         self._finder = CredentialFinder(self._names)
         self._public: set[str] = set()
+        self.subjects = {"pass"}
+        """The verdict, members, scenarios and so on with which this tool's messages begin, and which name no credential."""
         self._forms: dict[str, str] | None = None
 
     def __repr__(self) -> str:
@@ -111,6 +113,7 @@ class Redactor:
     def include(self, other: Redactor) -> None:
         """Add everything that another redactor has learned."""
         self._finder.variables |= other._finder.variables
+        self.subjects |= other.subjects
         self.add(other._finder.found, public_names=other._public)
 
     def learn_secret(self, name: str, value: str) -> None:
@@ -147,12 +150,12 @@ class Redactor:
 
     def text(self, text: str) -> str:
         """Return free text, such as a log or a message, without secrets or credentials."""
-        return self._mask_output(self.declared.text(text))
+        return self._mask_output(self.declared.text(text), self.subjects)
 
     def data(self, data: bytes) -> bytes:
         """Return free text in UTF-8 without secrets or credentials. Other bytes are kept."""
         text = self.declared.data(data).decode(errors="surrogateescape")
-        return self._mask_output(text).encode(errors="surrogateescape")
+        return self._mask_output(text, ()).encode(errors="surrogateescape")
 
     def label(self, name: str, value: str) -> str:
         """Return the value of a metric label without secrets or credentials."""
@@ -161,8 +164,8 @@ class Redactor:
             return mask()
         return self.declared.text(value) if self._names.get(name) is False else self.text(value)
 
-    def _mask_output(self, text: str) -> str:
-        return mask_positions(mask_named_values(self._replace_credentials(text), self._names))
+    def _mask_output(self, text: str, subjects: Container[str]) -> str:
+        return mask_positions(mask_named_values(self._replace_credentials(text), self._names, subjects=subjects))
 
     def _replacements(self) -> dict[str, str]:
         """Return the mask for each form of each credential that can be distinguished from ordinary text."""

@@ -137,6 +137,7 @@ def build_redactor(description: EnvironmentDescription, declared: Mapping[str, s
     for name in (name for binary in description.binaries.values() for name in binary.pass_on):
         redactor.learn_secret(name, os.environ.get(name, ""))
     programs = description.all_programs
+    redactor.subjects.update(program.name for program in programs)
     redactor.add(
         {},
         public_names=(
@@ -153,6 +154,10 @@ def learn_scenarios(redactor: Redactor, description: EnvironmentDescription, sce
     """Add to a redactor the credentials in scenarios, including the variables that they use as credentials."""
     scenarios = tuple(scenarios)
     redactor.learn((scenarios, description))
+    for scenario in scenarios:
+        redactor.subjects.update((scenario.id, *(objective.id for objective in scenario.objectives)))
+        redactor.subjects.update(indicator.name for indicator in scenario.indicators)
+        redactor.subjects.update(workload.name for workload in scenario.workloads)
     queries = (indicator.query for scenario in scenarios for indicator in scenario.indicators)
     redactor.add({}, public_names=(name for query in queries for name in _METRIC_NAME.findall(query)))
 
