@@ -18,14 +18,15 @@ from meshkit_chaos.faults import Kill, Start
 
 ENGINE_ADDRESS, OUTSIDE_ADDRESS = "198.51.100.1", "198.51.100.2"
 ACCEPTED = "accept_risks: [outbound-connections]\n"
-DOWNLOAD = f"wget -T 5 -qO /dev/null http://{OUTSIDE_ADDRESS}:8080/hostname"
+DOWNLOAD = f"timeout 10 wget -qO /dev/null http://{OUTSIDE_ADDRESS}:8080/{Path(__file__).name}"
 
 
 @pytest.fixture
 def outside(engine: PrivateEngine) -> Iterator[int]:
     """The pid of a web server that is one link away from the Engine's host, and has a route back to the containers."""
-    script = "echo ready; read linked; busybox httpd -f -p 8080 -h /etc & read ended; kill $!"
-    with subprocess.Popen(["unshare", "--net", "sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
+    script = "echo ready; read linked; busybox httpd -f -p 8080 -h . & read ended; kill $!"
+    words = ["unshare", "--net", "sh", "-c", script]
+    with subprocess.Popen(words, cwd=Path(__file__).parent, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
         assert server.stdout.readline() == b"ready\n"
         link = f"ip link add uplink type veth peer name uplink netns {server.pid}"
         set_up = "ip address add {}/24 dev uplink; ip link set uplink up"
