@@ -26,8 +26,8 @@ OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n"
 
 
-async def send(check, port, *, times=1, rate=1000, tls=None):
-    """Send the request several times in a row, and return the errors. A success is an empty string."""
+async def send(check, port, *, times=1, rate=1000, tls=None, field="error"):
+    """Send the request several times in a row, and return a field of the replies. The error of a success is empty."""
     access = SimpleNamespace(
         values={"a": {"member.port.main": str(port)}},
         secrets=Secrets({}, folder=Path()),
@@ -38,7 +38,7 @@ async def send(check, port, *, times=1, rate=1000, tls=None):
     client = LoadClient(RequestLoad(check=check, rate=rate), access)
     await client.prepare()
     try:
-        return [(await client.send("a", Request("request", "", None, ""))).error for _ in range(times)]
+        return [getattr(await client.send("a", Request("request", "", None, "")), field) for _ in range(times)]
     finally:
         await client.close()
 
@@ -114,6 +114,11 @@ def test_only_an_unanswered_read_is_repeated(method, second, succeeds):
     """The server closes a kept connection as its second request arrives."""
     errors, connections = exchange(HttpCheck(url=URL, method=method), OK, second, times=2)
     assert (errors == ["", ""], len(connections)) == (succeeds, 1 + succeeds)
+
+
+def test_a_repeated_request_is_marked():
+    """The result of the run reports how many there were."""
+    assert exchange(HttpCheck(url=URL), OK, b"", times=2, field="repeated")[0] == [False, True]
 
 
 def test_a_large_body_is_not_kept():

@@ -114,7 +114,7 @@ def test_retries_of_selected_requests_are_not_diluted(shop: Sandbox) -> None:
         "at_most: 8}": "at_most: 3}\n      - {serve: other, informational: true}",
     }.items():
         replace(shop, "chaos-scenarios.yaml", old, new)
-    code, output = run_to_end(shop, "constant-errors")
+    code, output = run_to_end(shop, "constant-errors", "--allow-commands")
     assert code == 1, output
     assert "api (path `^/price`) got up to" in output
 

@@ -348,3 +348,15 @@ def test_real_processes_refuse_requests_while_they_are_down():
     recorded = read_record(Path("out/runs/trial/001"))
     held = requests_of(recorded, recorded.started.plan.scenario.objectives[0])
     assert 0.4 < sum(request.error == "connection refused" for request in held) / len(held) < 0.6
+
+
+def test_repeated_requests_are_reported(record):
+    """They succeeded, but the server had dropped their first attempt."""
+    entries = tuple(
+        structs.replace(entry, event=structs.replace(entry.event, repeated=14))
+        if isinstance(entry.event, ev.WorkloadFinished)
+        else entry
+        for entry in record.entries
+    )
+    finding = judge(replace(record, entries=entries), {})
+    assert (finding.verdict, "repeated 14 requests" in finding.sentence) == ("pass", True)

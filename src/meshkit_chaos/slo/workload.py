@@ -103,9 +103,13 @@ class Request(Struct, frozen=True, gc=False):
 
 
 class Reply(Struct, frozen=True, gc=False):
-    """The outcome of an operation, with the value that it returned. ``declined``: the system answered no, and works."""
+    """The outcome of an operation, with the value that it returned. ``declined``: the system answered no, and works.
+
+    ``repeated``: the request was sent again, because the server had closed a kept connection without a response.
+    """
 
     outcome: Literal["ok", "fail", "unknown"]
     value: object = None
     error: str = ""
     declined: bool = False
+    repeated: bool = False

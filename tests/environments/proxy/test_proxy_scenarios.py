@@ -101,6 +101,14 @@ def test_a_mistake_is_named(project, mistake, capsys, golden) -> None:
     assert capsys.readouterr().out == golden
 
 
+@pytest.mark.parametrize(("hold", "rules"), [("4s", ["MC148"]), ("5s", [])])
+def test_lint_warns_of_a_delay_that_outlasts_its_hold(project, hold, rules, capsys) -> None:
+    """The revert would cut every delay short."""
+    project(step=f"{{fault: request-delay, target: {{dependency: api}}, with: {{delay: 4s}}, hold: {hold}}}")
+    run(["lint", "--format", "json", "chaos-scenarios.yaml"])
+    assert [problem["rule"] for problem in json.loads(capsys.readouterr().out)] == rules
+
+
 @pytest.mark.parametrize(
     ("target", "port", "is_rejected"),
     [

@@ -71,15 +71,17 @@ class LoadClient:
         """Send the request once. Like Go's client, repeat a read that met a kept connection as the server closed it."""
         exchange = self._exchanges[member]
         closes_late = self._access.watch_relay(exchange.host, exchange.port)
+        kept = self._take_idle(exchange)
         try:
-            if (kept := self._take_idle(exchange)) is not None:
+            if kept is not None:
                 try:
                     return await self._perform(exchange, kept)
                 except OSError:
                     if kept.answered or self._load.writes:
                         raise
             streams = await self._access.location(member).connect(exchange.host, exchange.port)
-            return await self._perform(exchange, Connection(*streams, closes_late=closes_late))
+            reply = await self._perform(exchange, Connection(*streams, closes_late=closes_late))
+            return reply if kept is None else structs.replace(reply, repeated=True)
         except OSError as error:
             return Reply("fail", error=_describe(error))
 

@@ -48,6 +48,7 @@ class RunningLoad:
         """All completed requests, ordered by their start."""
         self.member_count = len(members)
         self.stopping = False
+        self.repeated = 0
         self.under_way = asyncio.Event()
         """Set when a request has succeeded."""
         self._timeout, self._rate, self._members, self._clock = workload.timeout, workload.load.rate, members, clock
@@ -129,6 +130,7 @@ class RunningLoad:
         with suppress(TimeoutError):
             async with timer:
                 reply = await client.send(member, _REQUEST)
+                self.repeated += reply.repeated
                 if not timer.stopwatch.expired:
                     outcome, error = "ok" if reply.outcome == "ok" else "error", reply.error
         self._in_progress -= 1

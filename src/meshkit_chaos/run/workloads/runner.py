@@ -15,7 +15,7 @@ from itertools import count, product
 from random import Random
 from typing import Any, Final, Literal
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.base.clock import Clock
 from meshkit_chaos.base.errors import EnvironmentProblem, JournalUnwritable
@@ -377,7 +377,7 @@ class WorkloadRunner:
         await asyncio.gather(*self._clients, return_exceptions=True)
         await self._flush(sink)
         for name in () if self._unwritable else self.loads:
-            sink.record(ev.WorkloadFinished(workload=name, final_read=False))
+            sink.record(ev.WorkloadFinished(workload=name, final_read=False, repeated=self.loads[name].repeated or UNSET))
         await asyncio.gather(*(self._finish_workload(name, sink, aborted) for name in self._workloads))
 
     async def _finish_workload(self, name: str, sink: SampleSink, aborted: Callable[[], bool]) -> None:

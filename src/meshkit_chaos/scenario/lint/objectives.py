@@ -120,6 +120,16 @@ def _lint_holds(draft: ScenarioDraft, faults: list[str]) -> None:
             message = f"the hold of {step.hold} is shorter than the `converge` limit of {limits[step.id]}"
             hint = f"write more than {limits[step.id]}, or use `recover` if the outage is expected to last until the revert"
             placed.at.child("hold").report("MC148", f"{message}, so the revert may end the outage", hint=hint)
+        if "proxy-fault" in CATALOGUE[step.fault].pulls and "delay" in step.parameters and step.ramp is None:
+            _lint_delay(Duration.parse(str(step.parameters["delay"])), step.hold, placed.at.child("hold"))
+
+
+def _lint_delay(delay: Duration, hold: Duration, at: Location) -> None:
+    if hold <= delay:
+        message = (
+            f"the hold of {hold} ends before a delay of {delay} is over, so the run is invalid unless a caller gives up first"
+        )
+        at.report("MC148", message, hint=f"write more than {delay}, or use connection-hang for a wait until the revert")
 
 
 def _lint_pending(objective: Objective, indicator: Indicator, draft: ScenarioDraft, at: Location) -> None:

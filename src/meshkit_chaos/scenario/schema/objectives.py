@@ -181,7 +181,9 @@ class AmplificationText(StrictModel):
 
     amplification: Identifier = required_key("The dependency or member whose proxy counts the requests.", examples=["api"])
     at_most: Annotated[float, Field(ge=1, le=1000)] = required_key(
-        "The highest rate in any second from the first fault on, as a multiple of the rate in the baseline.", examples=[2]
+        "The highest rate in any second from the first fault on, as a multiple of the rate in the baseline. If the faults have "
+        "filters, only the requests that they select are counted.",
+        examples=[2],
     )
     id: Identifier | None = optional_key(
         "The name of the objective, which must be unique in the scenario. The default combines the objective's type and "

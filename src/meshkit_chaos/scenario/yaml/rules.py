@@ -334,7 +334,8 @@ _TABLE: Final = (
     Rule(
         id="MC148", name="hold-under-limit", severity="warning",
         reason="`converge` tests whether a system recovers while the fault is active. If the fault is reverted before the "
-        "limit, a run whose outage lasts until then is inconclusive.",
+        "limit, a run whose outage lasts until then is inconclusive. Likewise, the revert cuts short a proxy's "
+        "`delay` that is not shorter than the hold.",
         bad="hold: 2s  # with {converge: one-leader, within: 5s}", good="hold: 6s",
     ),
     Rule(

@@ -430,6 +430,7 @@ class WorkloadFinished(Event, frozen=True, kw_only=True, tag="workload.finished"
 
     ``disagreement``: how the members' final states differed, if that is why there is no final read. ``unread``: the members
     that kept refusing the final read. ``diverged``: those that lacked acknowledged values, and had stopped catching up.
+    ``repeated``: how many requests a load sent again, because the server had closed a kept connection without a response.
     """
 
     workload: str
@@ -437,6 +438,7 @@ class WorkloadFinished(Event, frozen=True, kw_only=True, tag="workload.finished"
     disagreement: str = ""
     unread: tuple[str, ...] = ()
     diverged: tuple[str, ...] = ()
+    repeated: int | UnsetType = UNSET
 
 
 class SelectedRequests(Struct, frozen=True):

@@ -83,6 +83,8 @@ def judge_serve(record: Record, objective: Objective) -> Finding:
         return build(verdict="inconclusive", sentence=f"{name}: no request was sent {period}", hint=hint, lacks_evidence=True)
     facts = _count(requests, objective)
     build, sentence = partial(build, requests=facts), f"{name}: {_describe(facts, objective, period)}"
+    if repeated := sum(event.repeated or 0 for _, event in record.of(ev.WorkloadFinished) if event.workload == name):
+        sentence += f"; the load repeated {format_count(repeated, 'request')} after the server had closed a kept connection"
     is_whole = outcome_of(record) == "completed" and bool(ends)
     missing = 0 if is_whole else _count_missing_requests(record, objective, has_finished=bool(ends))
     if is_missed(requests, objective, shortest_latency, missing=missing):
