@@ -297,7 +297,8 @@ _TABLE: Final = (
     Rule(
         id="MC142", name="connect-only-probe", severity="warning",
         reason="The kernel accepts TCP connections for a process that is frozen or starved. A probe that only connects stays "
-        "good during `pause`, `cpu-pressure` and `io-pressure`, although the member does not respond.",
+        "good during `pause`, `cpu-pressure` and `io-pressure`, although the member does not respond. A scenario that has "
+        "only such probes cannot open the release gate.",
         bad="probe: {tcp: {address: …}}  # in a scenario with `fault: pause`",
         good='probe: {tcp: {address: …, send: "PING\\r\\n", expect: PONG}}',
     ),
