@@ -99,7 +99,7 @@ def test_slow_grpc_calls_leave_another_stream_alone(tmp_path, is_real) -> None:
     grpc = pytest.importorskip("grpc")
 
     def slow(message, _):
-        time.sleep(1.5 * is_real)
+        time.sleep(1.5 * is_real)  # the real event is a service that takes this long
         return message
 
     def watch(message, context):
