@@ -28,6 +28,7 @@ metrics:
   url: http://${member.host}:${member.port.metrics}/omnirelay/metrics
   every: 500ms
   timeout: 500ms
+  page_age: 300ms # the default cache of OpenTelemetry's .NET exporter
   names:
     - mesh_gossip_members_peers
     - mesh_leadership_transitions_total_events_total

@@ -5,6 +5,7 @@
 version: 1
 extends: meshkit-base.yaml
 name: meshkit-stand-in
+metrics: {page_age: 0s} # unlike MeshKit, the stand-in has no cache
 kind: process
 class: stand-in-loopback
 clock: wall # gives each node its own clock, if libfaketime is installed
