@@ -78,6 +78,8 @@ class ProxyState:
         self.requests = self.not_http = 0
         self.counted: dict[RequestFilter, RequestMatcher] = {}
         self.last_used_at = -math.inf
+        self.read_buffer = memoryview(bytearray(256 * 1024))
+        """Without it, asyncio maps this much memory for each read, which triples the cost of a request."""
         self.waiting: set[DelayLine[Any]] = set()
         self.on_change = on_change
         self._on_requests: list[ActiveFault] = []

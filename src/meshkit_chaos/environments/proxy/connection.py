@@ -19,10 +19,6 @@ MAX_HEADER_BYTES: Final = 2**20
 """The largest head of a request or response. Go's server has the same limit, and most others have a lower one."""
 _BACKLOG_GAP_S: Final = 0.1
 """A service that has been silent for this long, although the proxy was reading, has no backlog left."""
-_READ_BUFFER: Final = memoryview(bytearray(256 * 1024))
-"""Shared by all connections. Without it, asyncio maps this much memory for each read, which triples the cost of a request."""
-
-
 _INTERIM_RESPONSES: Final = re.compile(rb"(?:HTTP/1\.1 10[02-9][^\r]*\r\n(?:[^\r]+\r\n)*\r\n)+")
 
 
@@ -72,10 +68,10 @@ class Side(asyncio.BufferedProtocol):
 
     def get_buffer(self, sizehint: int) -> memoryview:
         del sizehint
-        return _READ_BUFFER
+        return self._state.read_buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        data = _READ_BUFFER[:nbytes].tobytes()
+        data = self._state.read_buffer[:nbytes].tobytes()
         self._state.last_used_at = self._now()
         if self._state.on_connections or self.delay_next or self.line.items or self._early is not None:
             self._receive(data)
