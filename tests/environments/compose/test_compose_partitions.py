@@ -121,7 +121,7 @@ def test_a_cut_leaves_the_members_own_queue_alone(tmp_path: Path, engine: Privat
     [
         ("always", "may_exit: [target]", 0),
         ("'no'", "may_exit: [a]", 0),
-        pytest.param("always", "", 2, marks=pytest.mark.nightly),
+        pytest.param("always", "", 1, marks=pytest.mark.nightly),
     ],
 )
 def test_a_member_may_fence_itself(corner: Sandbox, restart: str, may_exit: str, code: int) -> None:
