@@ -95,7 +95,8 @@ scenarios:
 {steps}
     objectives: [{{converge: up, within: 5s}}]
 """
-    assert load_scenarios(text.encode(), path="x.yaml").problems == ()
+    rules = [problem.rule for problem in load_scenarios(text.encode(), path="x.yaml").problems]
+    assert rules == (["MC160"] if kind == "certificate-rotated" else [])  # that step needs an objective of its own
 
 
 @pytest.mark.parametrize("kind", [kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls])

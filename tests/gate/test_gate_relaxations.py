@@ -161,7 +161,7 @@ COMPARED_WHOLE = {
     "MembershipDescription", "MembershipList", "NamedLeverDescription", "NetworkSettings", "ObserveSettings", "Probe",
     "ProxySettings", "Ramp", "ReadinessCheck", "ReadyCheck", "Repeats", "RequestTemplate", "SecretRef", "SecretSource",
     "ServerAccess", "SimulatedMesh", "StateCheck", "TcpCheck", "TlsFiles", "UpgradeSettings", "ValueSource", "VersionSettings",
-    "WorkloadCheck",
+    "WorkloadCheck", "CertificateCheck",
 }  # fmt: skip
 """Types in which either every change or no change counts, so that a new key needs no strictness rule."""
 

@@ -1,96 +1,149 @@
-"""Tests of real members that end by themselves, or by a signal that the run did not send."""
+"""Tests for SIGKILL of the runner, the watchdog or both at any time: nothing stays broken, and no run passes."""
 
-import json
-import platform
-import sys
+import os
+import random
+import signal
+from collections.abc import Callable
+from dataclasses import dataclass
 
 import pytest
-from lab_runs import Sandbox
+from lab_runs import LabRun, Sandbox, assert_passed, assert_undone, let_pass
 
-pytestmark = pytest.mark.slow
-
-MEMBER = """
-import os, resource, signal, socket, sys, threading, time
-name, port, first = sys.argv[1], int(sys.argv[2]), int(sys.argv[3].split(",")[0])
-resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-server = socket.create_server(("127.0.0.1", port))
-if name.startswith("daemon") and os.fork():
-    os._exit(0)
-
-def serve():
-    while True:
-        with server.accept()[0] as connection:
-            connection.sendall(b"ok")
-
-threading.Thread(target=serve, daemon=True).start()
-has_seen_first = False
-while True:
-    try:
-        socket.create_connection(("127.0.0.1", first)).close()
-        has_seen_first = True
-    except OSError:
-        if has_seen_first and "-" in name and not os.path.exists("ended"):
-            open("ended", "w").close()
-            print("the last words of", name, flush=True)
-            ending = name.partition("-")[2]
-            os._exit(int(ending)) if ending.isdecimal() else os.kill(os.getpid(), signal.Signals["SIG" + ending.upper()])
-    time.sleep(0.1)
-"""
-KNOWS_DAEMONS = tuple(map(int, platform.release().split(".")[:2])) >= (6, 15)
-EXPECTED = {
-    "child-abrt": ("fail", "crashed with SIGABRT"),
-    "child-0": ("fail", "crashed with exit code 0"),
-    "child-kill": ("inconclusive", "ended with SIGKILL"),
-    "child-term": ("inconclusive", "ended with SIGTERM"),
-    "daemon-7": ("fail", "crashed with exit code 7" if KNOWS_DAEMONS else "crashed with an unknown exit code"),
-    "daemon-kill": ("inconclusive", "ended with SIGKILL") if KNOWS_DAEMONS else ("fail", "crashed with an unknown exit code"),
-}
+from meshkit_chaos.verdict.journal import events as ev
 
 
-def test_each_ending_gets_its_verdict_and_last_lines(tmp_path):
-    """When the first member is killed, each other member ends in the way that its name says. One of them is designed to."""
-    check = {"tcp": {"address": "${member.host}:${member.port.tcp}", "expect": "ok"}}
-    (tmp_path / "member.py").write_text(MEMBER)
-    environment = {
-        "version": 1,
-        "name": "endings",
-        "kind": "process",
-        "members": [{"name": name} for name in ("first", "second", "worker-1", *EXPECTED)],
-        "ports": ["tcp"],
-        "joined": {"all": {"item": "${member.port.tcp}"}},
-        "command": [
-            sys.executable,
-            "-IS",
-            "${environment.dir}/member.py",
-            "${member.name}",
-            "${member.port.tcp}",
-            "${joined.all}",
-        ],
-        "ready": check | {"within": "30s"},
-        "may_exit": ["worker-*"],
-    }
-    scenario = {
-        "id": "first-killed",
-        "title": "The first member is killed",
-        "steady_state": {"for": "2s", "within": "20s", "indicators": ["answers"]},
-        "steps": [{"fault": "kill", "target": {"names": ["first"]}, "hold": "3s"}],
-        "objectives": [{"stay": "answers", "during": "hold"}],
-    }
-    indicators = {"answers": {"probe": check | {"every": "500ms", "timeout": "2s"}}}
-    (tmp_path / "env.yaml").write_text(json.dumps(environment))
-    (tmp_path / "chaos-scenarios.yaml").write_text(
-        json.dumps({"version": 1, "environment": "env.yaml", "indicators": indicators, "scenarios": [scenario]})
-    )
-    sandbox = Sandbox(tmp_path)
-    try:
-        run = sandbox.run("first-killed")
-        assert run.ended(within=120) == 1, run.said()
-    finally:
-        sandbox.sweep()
-    deaths = {found.id.removeprefix("member-died-"): found for found in run.verdict().findings if "member-died" in found.id}
-    assert deaths.keys() == EXPECTED.keys()
-    for name, (verdict, words) in EXPECTED.items():
-        assert deaths[name].verdict == verdict
-        assert deaths[name].sentence.startswith(f"{name} {words}")
-        assert deaths[name].sentence.endswith(f"the last words of {name}")
-    assert "the last words of" in run.printed()
+@dataclass(frozen=True)
+class KillPoint:
+    """When to kill the runner: a seeded delay of up to ``spread`` seconds after the first event of type ``kind``."""
+
+    name: str
+    scenario: str
+    kind: type
+    spread: float
+    phase: str = ""
+    slow: bool = False
+
+
+KILL_POINTS = (
+    KillPoint("before-deploy", "leader-paused", ev.WatchdogStarted, 0.01),
+    KillPoint("members-spawned", "leader-paused", ev.DeployIntended, 0.08, slow=True),
+    KillPoint("members-starting", "leader-killed", ev.DeployIntended, 1.5, slow=True),
+    KillPoint("deployed", "leader-paused", ev.DeployDone, 0.05, slow=True),
+    KillPoint("baseline", "leader-killed", ev.PhaseEntered, 0.4, phase="baseline", slow=True),
+    KillPoint("pause-intended", "leader-paused", ev.FaultIntended, 0.004, slow=True),
+    KillPoint("kill-intended", "leader-killed", ev.FaultIntended, 0.004, slow=True),
+    KillPoint("pause-held", "leader-paused", ev.FaultInjected, 1.2),
+    KillPoint("resuming", "leader-paused", ev.RevertIntended, 0.004, slow=True),
+    KillPoint("restarting", "leader-killed", ev.RevertIntended, 0.3, slow=True),
+    KillPoint("settling", "leader-killed", ev.PhaseEntered, 0.5, phase="settle", slow=True),
+    KillPoint("verifying", "leader-paused", ev.EnvironmentVerified, 0.003, slow=True),
+    KillPoint("tearing-down", "leader-paused", ev.TeardownIntended, 0.03, slow=True),
+)
+
+
+@pytest.mark.parametrize(
+    ("seed", "moment"),
+    [
+        pytest.param(seed, moment, id=moment.name, marks=[pytest.mark.slow] if moment.slow else [])
+        for seed, moment in enumerate(KILL_POINTS)
+    ],
+)
+def test_killed_runner_leaves_nothing_behind(
+    corner: Sandbox, note_time: Callable[[str, float], None], seed: int, moment: KillPoint
+) -> None:
+    """After the runner dies, no member, data directory or watchdog is left, and the run counts as crashed."""
+    run = corner.run(moment.scenario)
+    run.reached(moment.kind, where=lambda event: not moment.phase or event.phase == moment.phase)
+    let_pass(random.Random(seed).uniform(0, moment.spread))
+    run.strike()
+    assert run.ended() == -signal.SIGKILL
+    note_time(f"runner killed: {moment.name}", corner.gone(what=moment.name))
+    verdict = assert_undone(run)
+    assert verdict.outcome == "crashed"
+    assert verdict.environment in ("clean", "untouched")
+
+
+def test_a_run_whose_watchdog_was_killed_aborts_and_rolls_back(corner: Sandbox) -> None:
+    """A run must not continue without its watchdog, so it rolls back, exits with code 2 and gives the reason."""
+    run = corner.run("leader-paused-long")
+    run.reached(ev.FaultInjected)
+    os.kill(run.watchdog, signal.SIGKILL)
+    assert run.ended() == 2
+    verdict = assert_undone(run)
+    assert (verdict.outcome, verdict.environment) == ("aborted", "clean")
+    assert run.events(ev.RevertDone)
+    assert "watchdog died" in run.said()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scenario", ["leader-paused-long", "leader-killed-long"])
+def test_recover_cleans_up_after_dead_runner_and_watchdog(corner: Sandbox, scenario: str) -> None:
+    """With both dead, members are left running, and new runs exit with code 3 until ``recover`` has cleaned up."""
+    run = corner.run(scenario)
+    run.reached(ev.FaultInjected)
+    kill_both(run)
+    assert len(corner.members()) == (3 if "paused" in scenario else 2)
+
+    again = corner.run(scenario)
+    assert again.ended() == 3
+    assert f"recover {run.out}" in again.said()
+
+    code, stdout, _ = corner.command("recover", str(run.out))
+    assert (code, "rolled back; the environment is clean" in stdout) == (0, True), stdout
+    assert_undone(run)
+    code, stdout, _ = corner.command("recover", str(run.out))
+    assert (code, "rolled back;" in stdout) == (0, False), "a second time there is nothing to do"
+    again = corner.run(scenario)
+    assert again.ended() == 4, "results are never mixed, recovered or not"
+
+
+@pytest.mark.parametrize(
+    "seed", [pytest.param(0), pytest.param(1, marks=pytest.mark.slow), pytest.param(2, marks=pytest.mark.slow)]
+)
+def test_recover_finishes_an_interrupted_watchdog_rollback(corner: Sandbox, seed: int) -> None:
+    """If the watchdog is killed during its rollback, ``recover`` can finish the rollback from the record."""
+    run = corner.run("leader-paused-long")
+    run.reached(ev.FaultInjected)
+    watchdog = run.watchdog
+    run.strike()
+    let_pass(random.Random(seed).uniform(0, 0.06))
+    os.kill(watchdog, signal.SIGKILL)
+    run.ended()
+    code, stdout, _ = corner.command("recover", str(run.out))
+    assert code == 0, stdout
+    assert_undone(run)
+
+
+@pytest.mark.slow
+def test_recover_leaves_an_active_run_alone(corner: Sandbox) -> None:
+    """While the runner or watchdog is alive, ``recover`` reports that and changes nothing."""
+    run = corner.run("leader-paused")
+    run.reached(ev.FaultInjected)
+    code, stdout, _ = corner.command("recover", str(run.out))
+    assert (code, "the run is still in progress" in stdout) == (3, True), stdout
+    assert_passed(run)
+    assert not corner.alive()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("out", ["chaos-results/20260101-020000", "chaos-results"])
+def test_recover_without_an_argument_looks_in_the_default_results_directory(corner: Sandbox, out: str) -> None:
+    """It removes a crashed run's members, but a run that is still in progress is no problem."""
+    run = corner.run("leader-paused-long", out=out)
+    run.reached(ev.FaultInjected)
+    code, stdout, _ = corner.command("recover")
+    assert (code, "still in progress" in stdout, len(corner.members())) == (0, True, 3), stdout
+    kill_both(run)
+    code, stdout, _ = corner.command("recover")
+    assert (code, "rolled back; the environment is clean" in stdout) == (0, True), stdout
+    assert_undone(run)
+    assert "nothing to recover" in corner.command("recover")[1]
+
+
+def kill_both(run: LabRun) -> None:
+    """Kill the watchdog and then the runner, before the runner can roll anything back."""
+    watchdog = run.watchdog
+    run.strike(signal.SIGSTOP)
+    os.kill(watchdog, signal.SIGKILL)
+    run.strike()
+    assert run.ended() == -signal.SIGKILL

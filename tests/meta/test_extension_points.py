@@ -81,7 +81,9 @@ def read_example_file():
     environment.write_text(yaml.safe_dump(yaml.safe_load(environment.read_text()) | proxied))
     numbers = {"model": "set", "program": {"command": ["client"], "operations": ["add", "read"]}}
     traffic = {"model": "requests", "http": {"url": "http://${member.host}/"}}
-    return yaml.safe_load(Path("chaos-scenarios.yaml").read_text()) | {"workloads": {"numbers": numbers, "traffic": traffic}}
+    file = yaml.safe_load(Path("chaos-scenarios.yaml").read_text())
+    file["indicators"]["one-leader"] = {"alert": "sum(etcd_server_is_leader) != 1"}  # only an alert can be `pending`
+    return file | {"workloads": {"numbers": numbers, "traffic": traffic}}
 
 
 def run_objectives(*objectives):

@@ -185,7 +185,9 @@ def _describe_amplification(objective: Objective) -> str:
     return f"in no second does {objective.indicator} get more than {objective.factor:g} times the requests of the baseline"
 
 
-_RECOVERY_KEYS: Final = "within: 5s, settle: 2s, after: leader-dies, onset_within: 4s, disturbance: optional, flaps: allowed"
+_RECOVERY_KEYS: Final = (
+    "within: 5s, settle: 2s, after: leader-dies, onset_within: 4s, disturbance: optional, flaps: allowed, pending: allowed"
+)
 OBJECTIVE_TYPES: Final[Mapping[Form, ObjectiveType]] = {
     "converge": ObjectiveType(
         measures="recovery",
@@ -203,13 +205,13 @@ OBJECTIVE_TYPES: Final[Mapping[Form, ObjectiveType]] = {
         measures="share",
         starts_at=None,
         describe=_describe_stay,
-        example="{stay: one-leader, during: hold, allowed: 1%, tolerate: 1s}",
+        example="{stay: one-leader, during: hold, allowed: 1%, tolerate: 1s, pending: allowed}",
     ),
     "always": ObjectiveType(
         measures="share",
         starts_at=None,
         describe=_describe_always,
-        example="{always: one-leader, tolerate: 1s}",
+        example="{always: one-leader, tolerate: 1s, pending: allowed}",
         invariant=True,
     ),
     "consistent": ObjectiveType(
