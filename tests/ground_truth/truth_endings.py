@@ -22,8 +22,15 @@ from meshkit_chaos.verdict.journal import events as ev
 
 WITHIN, HOLD, SLOW, TIMEOUT = 12, 4, 0.6, 2
 KILLED, TERMINATED = 137, 143
-LIMITS = ({"failed": 0}, {"failed": 3}, {"failed": "10%"}, {"failed": "1%"}, {"latency": "300ms", "percentile": 90})
-SYMPTOMS = ("errors", "hangs", "every other request", "slow", "stuck four seconds in five")
+LIMITS = (
+    {"failed": 0},
+    {"failed": 3},
+    {"failed": "10%"},
+    {"failed": "1%"},
+    {"failed": "40%"},
+    {"latency": "300ms", "percentile": 90},
+)
+SYMPTOMS = ("errors", "hangs", "every other request", "slow", "stuck four seconds in five", "one member")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,6 +59,7 @@ class Ending:
         crashed = self.code not in (None, KILLED, TERMINATED) and not self.may_exit
         breaks_limit = self.symptom != "slow" or "latency" in self.limit
         unrecovered = self.recovers_after > WITHIN and breaks_limit and not (self.may_stay_bad or self.never_worked)
+        unrecovered = unrecovered and not (self.code in (KILLED, TERMINATED) and not self.may_exit)  # that excuses it
         return {*["member-died-node-2"] * crashed, *["verify-traffic"] * unrecovered}
 
     @property
@@ -124,6 +132,7 @@ class LoadClient:
         since = system.now() - system.reverted
         symptom = "errors" if ending.never_worked else ending.symptom if 0 <= since < ending.recovers_after else ""
         fails = {"errors": True, "every other request": system.requests % 2, "stuck four seconds in five": since % 5 < 4.2}
+        fails["one member"] = member == "node-3"
         await asyncio.sleep({"hangs": 3600, "slow": SLOW}.get(symptom, 0.01))
         return Reply("fail", error="status 500") if fails.get(symptom) else Reply("ok")
 

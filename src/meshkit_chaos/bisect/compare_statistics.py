@@ -20,6 +20,7 @@ from meshkit_chaos.bisect.trials import (
     never_starts,
 )
 from meshkit_chaos.history.trends.statistics import fisher_p_value
+from meshkit_chaos.verdict.failure_causes import is_cause
 
 FALSE_POSITIVE_RATE: Final = 0.05
 """The maximum share of comparisons between equal builds that report any difference."""
@@ -92,7 +93,8 @@ def _objective_names(pairs: Sequence[TrialPair], declared: Sequence[str]) -> lis
     """Return the objectives to compare, or one empty name for the whole scenario if a build never had a verdict."""
     if not any(base.results for base, _ in pairs) or not any(head.results for _, head in pairs):
         return [""]
-    return list(dict.fromkeys([*(name for pair in pairs for trial in pair for name in trial.results), *declared]))
+    results = (item for pair in pairs for trial in pair for item in trial.results.items())
+    return list(dict.fromkeys([*(name for name, result in results if result.failed or not is_cause(name)), *declared]))
 
 
 def _compare_objective(scenario: str, objective: str, pairs: Sequence[TrialPair], level: float) -> BuildDifference:

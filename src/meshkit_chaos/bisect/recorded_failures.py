@@ -21,7 +21,6 @@ from meshkit_chaos.history.trends.changes import (
 )
 from meshkit_chaos.history.views.clusters import cluster_of, is_single_fanout, restrict_to_cluster
 from meshkit_chaos.history.views.setting_changes import describe_other_changes
-from meshkit_chaos.verdict.failure_causes import is_cause
 
 AncestorLookup = Callable[[str], Sequence[str]]
 """A function that returns the hashes of a commit and its ancestors, nearest first, or nothing if git does not know it."""
@@ -105,7 +104,7 @@ def _analyze_failure(results: Sequence[PastScenario], list_ancestors: AncestorLo
         objective.name
         for run in bad.runs
         for objective in run.objectives
-        if objective.verdict == "fail" and not objective.informational and not is_cause(objective.name)
+        if objective.verdict == "fail" and not objective.informational
     )
     return RecordedFailure(
         failed=failed,

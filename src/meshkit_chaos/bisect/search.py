@@ -34,6 +34,7 @@ from meshkit_chaos.scenario.project.settings import Jobs
 from meshkit_chaos.scenario.selection import select_scenarios, selection_filter
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import encode_pretty
+from meshkit_chaos.verdict.failure_causes import possible_causes
 
 RESULT, PAGE = "bisect.json", "bisect.html"
 DEFAULT_RUNS: Final = 1000
@@ -216,10 +217,11 @@ def _build_search_settings(scenario: Scenario, options: BisectOptions, failure: 
     Raises UsageError if the objective is unknown, or if a limit is given and the objective is ambiguous.
     """
     objective_ids = [objective.id for objective in scenario.objectives if not objective.informational]
-    if options.objective is not None and options.objective not in objective_ids:
+    searchable = (*objective_ids, *(possible_causes(scenario) if options.limit is None else ()))
+    if options.objective is not None and options.objective not in searchable:
         raise UsageError(
             f"{scenario.id} has no objective {options.objective!r} that counts towards its verdict",
-            hint=f"available: {', '.join(objective_ids)}",
+            hint=f"available: {', '.join(searchable)}",
         )
     if options.limit is not None and options.objective is None and len(objective_ids) > 1:
         raise UsageError(
@@ -237,7 +239,7 @@ def _build_search_settings(scenario: Scenario, options: BisectOptions, failure: 
         )
     return SearchSettings(
         certainty=options.certainty,
-        objective=options.objective or (failure.objective if failure and failure.objective in objective_ids else ""),
+        objective=options.objective or (failure.objective if failure and failure.objective in searchable else ""),
         aims=injection_points,
         window=spread,
         machine=this_machine(),

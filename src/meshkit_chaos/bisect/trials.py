@@ -8,9 +8,9 @@ from typing import Final, Literal
 from msgspec import Struct, structs
 
 from meshkit_chaos.base.formatting import format_count
-from meshkit_chaos.verdict.failure_causes import CRASH_PREFIX, FAILED_START_PREFIX
+from meshkit_chaos.verdict.failure_causes import checked_causes, find_failure_causes
 from meshkit_chaos.verdict.model import Measurement, Verdict, VerdictName
-from meshkit_chaos.verdict.repeats.scenario import searched_verdicts
+from meshkit_chaos.verdict.repeats.scenario import objective_verdicts, verdict_of
 
 TrialPurpose = Literal["reproduce", "search", "confirm", "second step", "compare"]
 MAX_FAILED_STARTS: Final = 5
@@ -52,8 +52,8 @@ class CommitTrial(Struct, frozen=True, kw_only=True):
     """The result of one scenario run against the build of one commit, in a bisect search or a comparison.
 
     ``aim`` holds the run's seed and injection time. ``results`` holds only the objectives that the run decided, and ``problem``
-    explains why any others are missing. ``started`` is false if the build could not be deployed. ``cause`` is why the run
-    failed, if an objective counts as failed only because of that.
+    explains why any others are missing. ``started`` is false if the build could not be deployed. ``cause`` describes a
+    failure that belongs to no objective.
     """
 
     id: str
@@ -69,7 +69,7 @@ class CommitTrial(Struct, frozen=True, kw_only=True):
 
 
 def extract_objective_results(verdict: Verdict) -> dict[str, ObjectiveResult]:
-    """Return the results of the objectives that passed or failed in a run, by name.
+    """Return the results of the objectives and other causes that passed or failed in a run, by name.
 
     An inconclusive objective is not evidence for or against a commit. It is included only if the run was otherwise sound and
     its time was too close to the limit to decide.
@@ -77,11 +77,13 @@ def extract_objective_results(verdict: Verdict) -> dict[str, ObjectiveResult]:
     findings = [finding for finding in verdict.findings if not finding.informational]
     assumptions_hold = all(finding.verdict == "pass" for finding in findings if finding.about != "objective")
     times = {finding.id: finding.measured for finding in findings if finding.about == "objective"}
-    return {
-        name: _to_objective_result(times[name], failed=outcome == "fail")
-        for name, outcome in searched_verdicts(verdict).items()
+    results = {
+        name: _to_objective_result(times.get(name), failed=outcome == "fail")
+        for name, outcome in objective_verdicts(verdict).items()
         if outcome in ("pass", "fail") or (assumptions_hold and outcome == "inconclusive" and _straddles_limit(times[name]))
     }
+    absent = (name for name in checked_causes(verdict) if results and verdict_of(verdict, name) == "pass")
+    return results | dict.fromkeys(absent, ObjectiveResult(failed=False))
 
 
 def _straddles_limit(time: Measurement | None) -> bool:
@@ -110,20 +112,15 @@ def explain_undecided(verdict: Verdict) -> str:
 
 
 def explain_indirect_failure(verdict: Verdict) -> str:
-    """Return the failure that counts against objectives which did not fail themselves, such as a failed start, if any."""
-    failures = [finding for finding in verdict.findings if finding.verdict == "fail" and not finding.informational]
-    blamed = {name for name, outcome in searched_verdicts(verdict).items() if outcome == "fail"}
-    if blamed <= {finding.id for finding in failures}:
-        return ""
-    causes = (finding for finding in failures if finding.about != "objective")
-    return min(causes, key=lambda finding: not finding.id.startswith((FAILED_START_PREFIX, CRASH_PREFIX))).sentence
+    """Return the description of a failure that belongs to no objective, such as a crash, or an empty string."""
+    return next((finding.sentence for finding in find_failure_causes(verdict).values()), "")
 
 
 def describe_indirect_failures(trials: Sequence[CommitTrial], *, subject: str) -> Iterator[str]:
     """Yield a note with the most common cause, if any of these runs failed for a reason other than an objective."""
     if causes := [trial.cause for trial in trials if trial.cause]:
         runs = f"{len(causes)} of {format_count(len(trials), 'run')}"
-        yield f"In {runs} of {subject}, objectives count as failed because of this: {_most_common(causes)}"
+        yield f"In {runs} of {subject}: {_most_common(causes)}"
 
 
 def with_limit(trial: CommitTrial, limit: int) -> CommitTrial:

@@ -16,7 +16,7 @@ from meshkit_chaos.plan import Capabilities, Placement, Plan
 from meshkit_chaos.scenario.environment.settings import VersionSettings
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, Duration
-from meshkit_chaos.verdict.journal.events import MemberExit, MemberUp, ProblemNoted, RequestsCounted
+from meshkit_chaos.verdict.journal.events import MemberDied, MemberExit, MemberUp, ProblemNoted, RequestsCounted
 
 if TYPE_CHECKING:  # every run waits for its watchdog, which imports this
     import httpx2
@@ -231,6 +231,15 @@ class ReadsExits(Protocol):
 
     async def last_exit(self, member: str) -> MemberExit | None:
         """Return how a member's latest main process ended, or None if the member did not end. Raises EnvironmentProblem."""
+        ...
+
+
+@runtime_checkable
+class RunsOtherServices(Protocol):
+    """An environment that deploys services which the environment file does not list, and which ``observe`` leaves out."""
+
+    async def next_service_crash(self) -> MemberDied:
+        """Wait until such a service exits with an error that ``may_exit`` does not allow."""
         ...
 
 

@@ -194,7 +194,7 @@ def _check_allowed_exits(
                 step=step.id, key="may_exit", reason=reason, hint=f"for the step's targets, write [{STEP_TARGET}]"
             )
     names = (*capabilities.members, *environment.dependency_names)
-    for pattern in environment.may_exit or ():
+    for pattern in () if kind_of(environment).has_unlisted_services else environment.may_exit or ():
         if not fnmatch.filter(names, pattern):
             reason = f"`may_exit` in {environment.path} names {pattern!r}, which matches no member or dependency"
             yield PlanRejection(step=step.id, key="fault", reason=reason, hint=f"the environment has {', '.join(names)}")

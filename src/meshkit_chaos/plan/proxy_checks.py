@@ -7,13 +7,13 @@ from meshkit_chaos.faults import CATALOGUE, Fault
 from meshkit_chaos.faults.conditions import RequestFilter
 from meshkit_chaos.plan.compiler import fault_steps
 from meshkit_chaos.plan.targets import candidates_of
-from meshkit_chaos.scenario.builders.proxies import configuration_strings
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual, kind_of
 from meshkit_chaos.scenario.model import FaultStep, PlanRejection, Scenario
 from meshkit_chaos.scenario.templates import template_references
 from meshkit_chaos.slo import HttpCheck, Objective, Ratio
 from meshkit_chaos.slo.workload import Workload
+lazy from meshkit_chaos.scenario.builders.proxies import configuration_strings  # not in watchdogs
 
 
 def _reject_missing_proxy(name: str, environment: EnvironmentDescription, *, step: str = "", key: str = "") -> PlanRejection:

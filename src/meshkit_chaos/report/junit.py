@@ -279,12 +279,13 @@ def _environment_case(runs: tuple[Verdict, ...]) -> tuple[_Result, ...]:
 
 def _to_junit_case(case: _Result, *, classname: str) -> Case:
     details, seconds = "\n".join(case.details), max(case.seconds, 0.0)
+    is_check = case.name.startswith(("outcome: ", "environment: "))
     if case.verdict == "pass":
         return Case(classname=classname, name=case.name, seconds=seconds, output=details)
     headline = one_line(case.headline) or VERDICT_MEANINGS[case.verdict]
     problem = CaseProblem(
         kind="failure" if case.verdict == "fail" else "error",
-        type=_FAILURE_TYPES[case.verdict],
+        type="check failed" if is_check and case.verdict == "fail" else _FAILURE_TYPES[case.verdict],
         message=headline,
         text=f"{headline}\n{details}" if details else headline,
     )

@@ -40,7 +40,7 @@ VERDICT_LABELS: Final[dict[VerdictName, str]] = {
 VERDICT_SYMBOLS: Final[dict[VerdictName, str]] = {"pass": "✓", "fail": "✗", "inconclusive": "?", "invalid": "!", "not-run": "–"}
 VERDICT_MEANINGS: Final[dict[VerdictName, str]] = {
     "pass": "every objective that counts was measured and met",
-    "fail": "an objective was missed, or a member could not start again",
+    "fail": "an objective was missed, a member crashed, or the system did not recover",
     "inconclusive": "the measurements are incomplete, or too close to a limit to decide",
     "invalid": "the experiment did not work as planned, so it shows nothing about the system",
     "not-run": "never started",
@@ -146,6 +146,8 @@ def _deciding_findings(verdict: Verdict) -> list[Finding]:
         return causes + [finding for finding in found if finding not in causes]
     if verdict.verdict == "inconclusive" and verdict.outcome in ("aborted", "crashed"):
         return sorted(found, key=lambda finding: finding.about != "outcome")
+    if unproved := [finding for finding in found if finding.id.startswith("fault-bit")]:  # it explains the objectives
+        return unproved + [finding for finding in found if finding not in unproved]
     return sorted(found, key=lambda finding: (not finding.excused, -limit_usage(finding)))
 
 

@@ -42,6 +42,14 @@ def cause_of(finding: Finding) -> str:
     return FAILED_START if finding.id.startswith(FAILED_START_PREFIX) else _LOST_WRITES
 
 
+def checked_causes(run: Verdict) -> tuple[str, ...]:
+    """Return the ids of the causes that a run looked for in any environment."""
+    verified = (
+        finding.id for finding in run.findings if finding.about == "environment" and finding.id.startswith(VERIFY_PREFIX)
+    )
+    return (CRASHED, FAILED_START, *(_ROLLBACK + name.removeprefix(VERIFY_PREFIX) for name in verified))
+
+
 def find_failure_causes(run: Verdict) -> dict[str, Finding]:
     """Return the first finding of each cause by which a run failed. An invalid run has none."""
     causes: dict[str, Finding] = {}

@@ -158,7 +158,7 @@ def test_a_member_that_exits_with_its_process_must_restart(corner: Sandbox, faul
 
 
 def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: PrivateEngine) -> None:
-    """Every report names the incidents of unlisted services, but not the exit that the fault caused."""
+    """Every report names the incidents of unlisted services, but not the fault's exit. Only the error exit is a crash."""
     wait = "until rm /go 2>/dev/null; do sleep 0.2; done"
     services = {
         "looping": shell_service(f"{wait}; exit 7", "restart: always"),
@@ -175,7 +175,9 @@ def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: Privat
     wait_for_event(run, ev.FaultIntended)
     for name in services:
         engine.docker("exec", "--detach", engine.container(name), "busybox", "touch", "/go")
-    assert run.ended(within=180) == 0, run.said()
+    assert run.ended(within=180) == 1, run.said()
+    failures = [finding.sentence for finding in run.verdict().findings if finding.verdict == "fail"]
+    assert [sentence.partition(";")[0] for sentence in failures] == ["looping crashed with exit code 7"]
     for report in (run.printed(), *((run.out / name).read_text() for name in ("summary.md", "report.html", "junit.xml"))):
         assert "service looping: it exited once with code 7 and was restarted once" in report
         assert "service greedy: it ran out of memory" in report

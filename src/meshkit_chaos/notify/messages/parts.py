@@ -26,7 +26,6 @@ from meshkit_chaos.notify.messages.content import Fact, Link, Point, Section, To
 from meshkit_chaos.notify.routes.model import LinkTemplates
 from meshkit_chaos.scenario.owners import first_spellings
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.verdict.failure_causes import is_cause
 from meshkit_chaos.verdict.model import VerdictName
 
 TREND_LENGTH: Final = 14
@@ -137,7 +136,7 @@ def find_objective(run: PastRun | None, cause: Cause) -> PastObjective | None:
 def describe_failure(result: PastScenario, cause: Cause) -> str:
     """Return the one-line explanation of a failure, as stored in the scenario result in which it occurred."""
     missed = find_objective(clearest_run(result, cause), cause)
-    return abridge(one_line(missed.sentence if missed is not None and missed.sentence else result.sentence), 300)
+    return abridge(one_line(missed.sentence if missed is not None and missed.sentence else result.sentence), 1000)
 
 
 def ci_links(url: str) -> tuple[Link, ...]:
@@ -220,5 +219,5 @@ def _format_bisect(result: PastScenario, cause: Cause, *, good: str, bad: str) -
     context = result.context.redeployed or result.context
     options = [word for pair in pairwise(context.options) if pair[0] in ("--file", "--env", "--var") for word in pair]
     options += ["--allow-commands"] if context.built_from or "--allow-commands" in context.options else []
-    options += ["--objective", one_line(cause.objective)] if cause.objective and not is_cause(cause.objective) else []
+    options += ["--objective", one_line(cause.objective)] if cause.objective else []
     return format_command(["meshkit-chaos", "bisect", one_line(result.scenario), *options, "--good", good, "--bad", bad])

@@ -21,6 +21,7 @@ from meshkit_chaos.environments.protocol import (
     HasHealthChecks,
     ListsProcesses,
     ReportsIncidents,
+    RunsOtherServices,
     SupervisesMembers,
 )
 from meshkit_chaos.environments.sampling.guard_rails import IndicatorReading
@@ -323,6 +324,7 @@ class Engine:
         """Start the sampler, the workloads, and the background watchers for members, the gateway and runner stalls."""
         self._collector.start(
             self._watch_members,
+            self._watch_other_services,
             lambda: watch_gateway(self._environment, self.emit),
             lambda: self._executor.stalls.watch(self._append),
             lambda: record_outside_changes(self._environment, self._append),
@@ -415,6 +417,8 @@ class Engine:
         verified = (name for name in scenario.rollback.verify if live.last(name).state == "good")
         self._good_before = list(dict.fromkeys((*scenario.steady_state.indicators, *verified)))
         self._added_before = self._workloads.added_values()
+        for load in self._workloads.loads.values():
+            load.served_in_baseline = len(load.members_serving(since=self._state.baseline_since))
         self.emit(ev.FingerprintTaken(when="before", members=self._before, executables=executables or UNSET))
 
     async def _await_condition(self, node_id: str) -> None:
@@ -694,6 +698,15 @@ class Engine:
             await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
             if self._has_undone_faults or self._state.stage not in ("verifying", "tearing", "over"):
                 await self._check_members()
+
+    async def _watch_other_services(self) -> None:
+        """Record the first crash of each deployed service that is no member. Many exit at first, until the others are up."""
+        crashed = set[str]()
+        while self._state.deploys and isinstance(self._environment, RunsOtherServices):
+            crash = await self._environment.next_service_crash()
+            if (self._state.injected or self._state.outstanding or self._state.phase == "hold") and crash.member not in crashed:
+                crashed.add(crash.member)
+                self.emit(crash)
 
     async def _check_members(self) -> None:
         """Observe the members once, update the evidence of active faults, and record unexpected deaths."""

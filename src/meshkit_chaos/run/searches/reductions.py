@@ -25,6 +25,7 @@ from meshkit_chaos.scenario.model import (
 )
 from meshkit_chaos.scenario.to_yaml import used_indicators
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.failure_causes import is_cause
 
 Steps = tuple[Step, ...]
 StepTransform = Callable[[Step], Steps]
@@ -36,8 +37,16 @@ _CONVERGED_RATIO: Final = 1.2
 
 
 def with_single_objective(scenario: Scenario, objective: str) -> Scenario:
-    """Return the scenario with only one objective, a single run, and the indicators that it still needs."""
+    """Return the scenario with only one objective, a single run, and the indicators that it still needs.
+
+    For another cause, such as a crash, it keeps a blocking objective: a scenario needs one, and a load is verified by one.
+    """
     kept = tuple(candidate for candidate in scenario.objectives if candidate.id == objective)
+    if is_cause(objective):
+        blocking = [candidate for candidate in scenario.objectives if not candidate.informational]
+        kept = tuple(candidate for candidate in blocking if candidate.indicator == objective.partition(".")[2]) or (
+            blocking[0],
+        )
     return without_unused_indicators(structs.replace(scenario, objectives=kept, repeats=Repeats()))
 
 

@@ -35,7 +35,7 @@ from meshkit_chaos.verdict.failure_rate import SequentialTest, describe_failure_
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.reader import read_record
 from meshkit_chaos.verdict.model import Verdict
-from meshkit_chaos.verdict.repeats.scenario import searched_verdicts
+from meshkit_chaos.verdict.repeats.scenario import objective_verdicts
 
 FAILING_SCENARIO_FILE = "failing.yaml"
 
@@ -155,7 +155,7 @@ def read_failed_run(run_dir: Path, objective: str | None) -> FailedRun:
 
 
 def _list_missed_objectives(verdict: Verdict) -> list[str]:
-    return [name for name, result in searched_verdicts(verdict).items() if result == "fail"]
+    return [name for name, result in objective_verdicts(verdict).items() if result == "fail"]
 
 
 def _prepare_output_directory(out: Path, failed: FailedRun, *, resume: bool) -> None:

@@ -22,10 +22,9 @@ from meshkit_chaos.run.searches.shrink_algorithm import Stopped
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import convert, encode
-from meshkit_chaos.verdict.failure_causes import find_failure_causes
 from meshkit_chaos.verdict.invocation_log import InvocationEnded, JsonLinesWriter, read_invocation_log
 from meshkit_chaos.verdict.model import Verdict
-from meshkit_chaos.verdict.repeats.scenario import searched_verdicts
+from meshkit_chaos.verdict.repeats.scenario import verdict_of
 
 LOG: Final = "shrink.jsonl"
 TRIES: Final = "tries"
@@ -66,13 +65,11 @@ ShrinkLogLine = ShrinkStarted | AttemptEnded
 
 
 def kinds_of_failure(verdict: Verdict, objective: str) -> frozenset[str]:
-    """Return how an objective failed in a run: by which anomalies, by its own miss, or through another check of the run."""
-    if searched_verdicts(verdict).get(objective) != "fail":
+    """Return how an objective or another cause failed in a run: by which anomalies, or by a plain miss."""
+    if verdict_of(verdict, objective) != "fail":
         return frozenset()
-    failures = [finding for finding in verdict.findings if finding.verdict == "fail" and not finding.informational]
-    if own := next((finding for finding in failures if (finding.about, finding.id) == ("objective", objective)), None):
-        return frozenset(own.history.anomalies if own.history else ()) or frozenset({"missed"})
-    return frozenset(find_failure_causes(verdict))
+    history = next((finding.history for finding in verdict.findings if finding.id == objective), None)
+    return frozenset(history.anomalies if history else ()) or frozenset({"missed"})
 
 
 def read_shrink_log(folder: Path) -> tuple[ShrinkStarted, tuple[AttemptEnded, ...]]:
@@ -198,7 +195,7 @@ class ShrinkAttempts:
         out = self._template.out / relative
         try:
             verdict = run_campaign(replace(self._template, out=out, scenarios=(scenario,), once=True), self._clock)
-            result = searched_verdicts(verdict.runs[0]).get(self._objective) if verdict.runs else None
+            result = verdict_of(verdict.runs[0], self._objective) if verdict.runs else None
             line = AttemptEnded(
                 form=digest,
                 purpose=purpose,

@@ -46,12 +46,13 @@ class RunningLoad:
         self.completed: list[LoadRequest] = []
         self.requests: list[LoadRequest] = []
         """All completed requests, ordered by their start."""
-        self.member_count = len(members)
+        self.members, self.served_in_baseline = members, 0
+        self._last_success: dict[str, int] = {}
         self.stopping = False
         self.repeated = 0
         self.under_way = asyncio.Event()
         """Set when a request has succeeded."""
-        self._timeout, self._rate, self._members, self._clock = workload.timeout, workload.load.rate, members, clock
+        self._timeout, self._rate, self._clock = workload.timeout, workload.load.rate, clock
         self._heartbeat = 10**9 if virtual else _HEARTBEAT_NS  # nothing stalls in virtual time
         self._max_in_progress = resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _DESCRIPTORS_PER_REQUEST // loads
         self._timeout_error = f"no complete response within {workload.timeout}"
@@ -97,9 +98,13 @@ class RunningLoad:
                 self._skip(due, f"the limit on open files (ulimit -n) allows only {self._max_in_progress} requests at once")
                 continue
             self._in_progress += 1
-            task = tasks.create_task(self._send(client, self._members[number % len(self._members)], due))
+            task = tasks.create_task(self._send(client, self.members[number % len(self.members)], due))
             for window in self._windows.values():
                 window.append(task)
+
+    def members_serving(self, *, since: int) -> set[str]:
+        """Return the members that succeeded with a request that was sent at or after a monotonic time."""
+        return {member for member, start in self._last_success.items() if start >= since}
 
     def complete_until(self, now: int) -> int:
         """Return the time before which every request that was sent has its outcome."""
@@ -146,6 +151,7 @@ class RunningLoad:
         insort(self.requests, request, key=attrgetter("start"))
         del self._pending[due]
         if outcome == "ok":
+            self._last_success[member] = max(start, self._last_success.get(member, 0))
             self.under_way.set()
         return request
 

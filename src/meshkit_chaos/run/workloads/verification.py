@@ -44,14 +44,16 @@ class _LoadCheck:
         self._load, self._limits, self._since = load, limits, since
         needed = max([_FEWEST_REQUESTS, *map(requests_needed, limits)]) * 10**9 // load.workload.load.rate
         # A slow load needs time for one request to each member.
-        one_round = (load.member_count + 1) * 10**9 // load.workload.load.rate
+        one_round = (len(load.members) + 1) * 10**9 // load.workload.load.rate
         self._shortest = max(_SHORTEST_PERIOD_NS, lasting, min(needed, _LONGEST_FIRST_PERIOD_NS), one_round)
 
     def check(self, now: int, *, until: int) -> ev.WorkloadVerified | None:
         """Return the period to judge, or None to keep waiting. A load that is good from ``until`` on may prove that."""
         end = _as_stored(self._load.complete_until(now))
         if end - self._since >= self._shortest and meets_limits(self._sent(self._start_of(end), end), self._limits):
-            return self._event(end)
+            event = self._event(end)
+            if not event.unsuccessful or end >= until + self._shortest:
+                return event
         late = self._sent(until, now)
         is_over = (late and not meets_limits(late, self._limits)) or now >= until + max(_LONGEST_PERIOD_NS, self._shortest)
         return self._event(now) if is_over else None
@@ -66,7 +68,11 @@ class _LoadCheck:
         return [request for request in period if request.outcome != "unsent"]
 
     def _event(self, end: int) -> ev.WorkloadVerified:
-        return ev.WorkloadVerified(workload=self._load.workload.name, start=self._start_of(end), end=end)
+        load, start = self._load, self._start_of(end)
+        # A limit that allows for one member's outage must not excuse it for ever. Which members serve may change with a role.
+        serving = load.members_serving(since=start)
+        silent = [name for name in load.members if name not in serving] if len(serving) < load.served_in_baseline else []
+        return ev.WorkloadVerified(workload=load.workload.name, start=start, end=end, unsuccessful=dict.fromkeys(silent, ""))
 
 
 class WorkloadVerifier:

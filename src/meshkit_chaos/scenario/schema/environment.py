@@ -295,8 +295,8 @@ class EnvironmentText(StrictModel):
         examples=["staging"],
     )
     may_exit: list[Line] | None = optional_key(
-        "The members and dependencies that are designed to exit and be restarted, as names or globs. Any other exit that no "
-        "fault expects is a crash.",
+        "The members, dependencies and Compose services that are designed to exit and be restarted, as names or globs. Any "
+        "other exit that no fault expects is a crash.",
         examples=[["worker-*"]],
     )
     accept_risks: list[RiskName] | None = optional_key(

@@ -14,7 +14,7 @@ from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import Cause, Record, fault_windows, find_gateway_outages, phase_spans
 from meshkit_chaos.verdict.validity.late_steps import find_overruns, find_unlifted_faults
 from meshkit_chaos.verdict.validity.machine_load import BUSY_HINT, RESOURCE_NAMES, find_shortages
-from meshkit_chaos.verdict.validity.outside_changes import find_outside_changes, find_replacements
+from meshkit_chaos.verdict.validity.outside_changes import find_outside_changes, find_outside_kills, find_replacements
 
 Span = tuple[int, int]
 
@@ -101,7 +101,12 @@ def _collect_causes(record: Record) -> Iterator[Cause]:
             yield Cause.lasting(*problem.delays, f"of the delay of {problem.where}")
     yield from _find_load(record)
     yield from (replace(cause, kind="overrun") for cause in find_overruns(record))
-    yield from (*find_unlifted_faults(record), *find_outside_changes(record), *find_replacements(record))
+    yield from (
+        *find_unlifted_faults(record),
+        *find_outside_changes(record),
+        *find_outside_kills(record),
+        *find_replacements(record),
+    )
 
 
 def _find_load(record: Record) -> Iterator[Cause]:

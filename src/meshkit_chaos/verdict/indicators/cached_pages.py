@@ -1,13 +1,13 @@
 """What a scrape proves if the exporter may answer from a cache.
 
-A page was generated at most the plan's ``page_age`` before its scrape. A page that differs from the previous one was generated
-after that was served, and no page was generated before its own timestamps. An identical page is no new sample until it has
-lasted longer than ``page_age``.
+A page was generated at most the plan's ``page_age`` before its scrape. A metric that has changed was generated after the previous
+page was served, and no page was generated before its own timestamps. An identical page is no new sample until it has lasted
+longer than ``page_age``. Only the metrics that a query reads count, because an exporter may cache just a part of its page.
 """
 
 import math
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import groupby, pairwise
 from typing import Final, NamedTuple
 
@@ -30,6 +30,10 @@ _AVERAGED_ROUNDS: Final = 20
 """The most rounds, beyond the age of the pages, over which a counter's increase is averaged."""
 
 
+type _Metrics = dict[str, dict[Labels, float | None]]
+"""The values of one member's series, by metric. NaN is None, so that it equals itself."""
+
+
 class Pages(NamedTuple):
     """The pages that a query reads in one round.
 
@@ -46,6 +50,7 @@ class _Page(NamedTuple):
     requested: int
     since: int
     sampled: int
+    metrics: _Metrics
 
 
 class PageAges:
@@ -53,7 +58,7 @@ class PageAges:
 
     def __init__(self, query: Query, *, max_age: int) -> None:
         self._selectors = [selector for selector in query.selectors if selector.metric not in _NEVER_CACHED]
-        self._max_age = max_age
+        self._query, self._max_age = query, max_age
         self._pages: dict[str, _Page] = {}
 
     def at(self, storage: Storage, a_round: Round) -> Pages:
@@ -63,18 +68,19 @@ class PageAges:
             if stamp <= a_round.end:  # a clock that runs ahead proves nothing
                 member = label(labels, "member")
                 stamps[member] = max(stamps.get(member, 0), stamp + _MS)  # exporters truncate to milliseconds
-        since, repeated = a_round.start, set[str]()
+        since, repeated, pages = a_round.start, set[str](), _read_metrics(storage, self._query, a_round.tick)
         for member in filter(self._is_read, _scraped_members(storage, a_round)):
             last, oldest, sampled = self._pages.get(member), a_round.start - self._max_age, a_round.start
-            if last is not None and member in (a_round.unchanged or ()):
-                if last.sampled >= oldest:
+            metrics = pages.get(member, {})
+            if last is not None and (not metrics or any(last.metrics.get(name) == series for name, series in metrics.items())):
+                if last.sampled >= oldest and metrics == last.metrics:
                     repeated.add(member)
                     sampled = last.sampled
                 oldest = max(oldest, last.since)
             elif last is not None:
                 oldest = max(oldest, last.requested)
             oldest = max(oldest, stamps.get(member, oldest))
-            self._pages[member], since = _Page(a_round.start, oldest, sampled), min(since, oldest)
+            self._pages[member], since = _Page(a_round.start, oldest, sampled, metrics), min(since, oldest)
         return Pages(since, frozenset(repeated))
 
     def _is_read(self, member: str) -> bool:
@@ -190,7 +196,6 @@ def discount_cache_effects(points: Sequence[IndicatorPoint], query: Query, sampl
     """
     result = list(points)
     has_range, combines = any(find_lookbacks(query.root)), combines_members(query)
-    repeats = {a_round.tick for rounds in samples.rounds.values() for a_round in rounds if a_round.unchanged}
     for state, group in groupby(range(len(points)), key=lambda index: points[index].state):
         first, *_, last = [*group] * 2
         if state != "bad" or first == 0 or last == len(points) - 1 or points[last].start > points[first].end:
@@ -200,7 +205,8 @@ def discount_cache_effects(points: Sequence[IndicatorPoint], query: Query, sampl
         began = _changed_members(samples, query, points[first - 1].tick, points[first].tick)
         ended = _changed_members(samples, query, points[last].tick, points[last + 1].tick)
         is_handover = combines and began and ended and began.isdisjoint(ended)
-        if is_handover or (has_range and any(point.tick in repeats for point in points[first - 1 : last + 1])):
+        ticks = [point.tick for point in points[max(0, first - 2) : last + 1]]
+        if is_handover or (has_range and any(_has_repeated_page(samples, query, *pair) for pair in pairwise(ticks))):
             reason = "cached pages alone can have made it look bad"
             result[first : last + 1] = (replace(point, state="unknown", reason=reason) for point in points[first : last + 1])
     return result
@@ -208,15 +214,23 @@ def discount_cache_effects(points: Sequence[IndicatorPoint], query: Query, sampl
 
 def _changed_members(storage: Storage, query: Query, earlier: int, later: int) -> set[str]:
     """Return the members whose pages had different values for a query's metrics in two rounds."""
+    before = _read_metrics(storage, query, earlier)
+    return {
+        member for member, metrics in _read_metrics(storage, query, later).items() if before.get(member, metrics) != metrics
+    }
 
-    def values(tick: int) -> Mapping[Labels, float]:
-        read = (
-            series
-            for selector in query.selectors
-            if selector.metric not in _NEVER_CACHED
-            for series in storage.named(selector.metric)
-        )
-        return {series.labels: sample[1] for series in read if (sample := latest_sample(series, tick, _SETTINGS))}
 
-    before = values(earlier)
-    return {label(labels, "member") for labels, value in values(later).items() if before.get(labels, value) != value}
+def _has_repeated_page(storage: Storage, query: Query, earlier: int, later: int) -> bool:
+    before = _read_metrics(storage, query, earlier)
+    return any(before.get(member) == metrics for member, metrics in _read_metrics(storage, query, later).items())
+
+
+def _read_metrics(storage: Storage, query: Query, tick: int) -> dict[str, _Metrics]:
+    """Return the values of a query's metrics in one round, by member."""
+    pages: dict[str, _Metrics] = {}
+    for metric in {selector.metric for selector in query.selectors} - _NEVER_CACHED:
+        for series in storage.named(metric):
+            if sample := latest_sample(series, tick, _SETTINGS):
+                values = pages.setdefault(label(series.labels, "member"), {}).setdefault(metric, {})
+                values[series.labels] = None if math.isnan(sample[1]) else sample[1]
+    return pages

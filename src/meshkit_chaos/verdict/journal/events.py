@@ -335,11 +335,17 @@ REDEPLOYED: Final = "somebody deployed it anew"
 
 class MemberExit(Struct, frozen=True, kw_only=True):
     """How a member's main process ended. ``code`` is its exit code, 128 plus the number of a fatal signal, or null if the
-    environment cannot tell. ``output`` quotes the member's last lines.
+    environment cannot tell. ``output`` quotes the member's last lines. ``over_limit``: it exceeded its own memory limit.
     """
 
     code: int | None = None
     output: str = ""
+    over_limit: bool = False
+
+    @property
+    def was_signalled(self) -> bool:
+        """Whether the code is that of SIGKILL or SIGTERM, which a program does not send to itself."""
+        return self.code in (137, 143)
 
 
 class MemberDied(Event, frozen=True, kw_only=True, tag="member.died"):
@@ -413,6 +419,7 @@ class WorkloadVerified(Event, frozen=True, kw_only=True, tag="workload.verified"
     """After the rollback, a load or workload was checked over the requests that it sent from ``start`` to ``end``.
 
     ``unsuccessful``: each kind of a workload's operations that had worked before and did not succeed then, with its last error.
+    For a load, it has the members without a successful request, if fewer members served it than in the baseline.
     """
 
     workload: str

@@ -74,8 +74,7 @@ class Round(Struct, frozen=True, kw_only=True):
     tool made its result unknown. A probe that failed is a sample with the value 0, and ``received`` holds its response.
 
     ``stalled``: how long the runner was stalled during the round; for a scrape, slow lookups and relays count too. ``took``:
-    the response time of the slowest member that answered the built-in scrape. ``unchanged``: the members whose
-    metrics page was identical to their previous one.
+    the response time of the slowest member that answered the built-in scrape.
     """
 
     source: str
@@ -88,7 +87,6 @@ class Round(Struct, frozen=True, kw_only=True):
     stalled: int = 0
     took: int = 0
     overlapping: tuple[OverlappingPod, ...] | UnsetType = UNSET
-    unchanged: tuple[str, ...] | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,15 +105,9 @@ def objective_verdicts(run: Verdict) -> dict[str, VerdictName]:
     return verdicts | dict.fromkeys(find_failure_causes(run), "fail")
 
 
-def searched_verdicts(run: Verdict) -> dict[str, VerdictName]:
-    """Return the objectives' verdicts for a search, which follows one objective and must not take a broken run for a good one.
-
-    A crash or a failed verification counts against every objective. Invariants are spared if there are other objectives.
-    """
-    verdicts = {name: verdict for name, verdict in objective_verdicts(run).items() if not is_cause(name)}
-    invariants = {finding.id for finding in run.findings if finding.history or finding.invariant}
-    charged = [name for name in verdicts if name not in invariants] or verdicts
-    return verdicts | dict.fromkeys(charged if find_failure_causes(run) else (), "fail")
+def verdict_of(run: Verdict, name: str) -> VerdictName:
+    """Return the verdict of an objective or a cause in a run. A cause that is absent passes if the run's checks did."""
+    return objective_verdicts(run).get(name) or _verdict_without_finding(run, name)
 
 
 def decide_scenario(
@@ -163,10 +157,7 @@ def _outcomes_by_objective(
 
 
 def _verdict_without_finding(run: Verdict, name: str) -> VerdictName:
-    """Return how a run counts for an objective or a cause that it does not list. A decided run shows that a cause is absent."""
-    if is_cause(name) and run.verdict in ("pass", "fail"):
-        return best_possible_verdict(run)
-    return _at_best_inconclusive(run.verdict)
+    return best_possible_verdict(run) if is_cause(name) else _at_best_inconclusive(run.verdict)
 
 
 def _decide_objective(

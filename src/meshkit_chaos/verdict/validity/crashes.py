@@ -22,7 +22,6 @@ _SIGNAL_NAMES: Final = {
     143: "SIGTERM",
 }  # fmt: skip
 """The usual fatal signals, by the exit code that shells and container runtimes report for them on Linux."""
-_SENT_BY_OTHERS: Final = ("SIGKILL", "SIGTERM")
 _MAY_EXIT_HINT: Final = "; if you expect this exit, for example after a failed health check, add `may_exit` to the step"
 
 
@@ -65,7 +64,9 @@ def _quote(ended: ev.MemberExit) -> str:
 
 def _find_doubt(record: Record, ended: ev.MemberExit, *, at: int) -> str:
     """Return why an exit that was noticed at a monotonic time is no evidence against the system, or an empty string."""
-    if _describe_code(ended) in _SENT_BY_OTHERS:
+    if ended.over_limit:
+        return "it was killed for exceeding its memory limit, which may be too low"
+    if ended.was_signalled:
         return "the run did not send that signal, so it may have come from a person or from the out-of-memory killer"
     if at < _experiment_start(record):
         return "no fault had been injected yet"

@@ -31,6 +31,15 @@ def find_outside_changes(record: Record) -> tuple[Cause, ...]:
     )
 
 
+def find_outside_kills(record: Record) -> tuple[Cause, ...]:
+    """Return a period from each signal that ended a member, and that the run did not send, to the end of the run."""
+    return tuple(
+        Cause.lasting(entry.t - NOTED_WITHIN_NS, record.entries[-1].t, f"{death.member} got a signal that the run did not send")
+        for entry, death in record.of(ev.MemberDied)
+        if death.exit is not UNSET and death.exit.was_signalled and not death.exit.over_limit
+    )
+
+
 def find_replacements(record: Record, *, only_erasing: bool = False) -> tuple[Cause, ...]:
     """Return a period from each revert that had to replace a member to the end of the run."""
     return tuple(

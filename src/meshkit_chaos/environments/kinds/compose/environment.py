@@ -109,7 +109,7 @@ from meshkit_chaos.scenario.environment_kinds.compose.kind import KIND, compose_
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.verdict.journal.events import MemberExit, MemberUp, ProblemNoted, RequestsCounted
+from meshkit_chaos.verdict.journal.events import MemberDied, MemberExit, MemberUp, ProblemNoted, RequestsCounted
 lazy from meshkit_chaos.environments.workload_clients.clients import open_client  # not in watchdogs
 
 
@@ -503,7 +503,7 @@ class ComposeEnvironment:
         if container is None or member in self._incidents.stopped_outside:
             return None
         code = self._incidents.last_exit_code(member) if container.exit_status is None else container.exit_status
-        return MemberExit(code=code, output=output)
+        return MemberExit(code=code, output=output, over_limit=code == 137 and self._incidents.ran_out_of_memory(member))
 
     async def list_processes(self, member: str) -> list[ListedProcess]:
         self._has_process_helpers = True
@@ -524,6 +524,21 @@ class ComposeEnvironment:
             if one.restarts  # Docker counts only restarts by its policy
             and (name in names or name in restarted or one.restarts > self._restarts_before.get(name, one.restarts))
         }
+
+    async def next_service_crash(self) -> MemberDied:
+        """Wait for a crash of an unlisted service. A job exits with code 0, and a sidecar ends with its member."""
+        while True:
+            name, code = await self._incidents.exits.get()
+            is_error = code != 0 and not MemberExit(code=code).was_signalled
+            if name in self._specs or not is_error or self._description.select_may_exit([name]):
+                continue
+            with contextlib.suppress(EnvironmentProblem):
+                found = await self.containers.all()
+                if name in found and not any(
+                    found[name].shares_a_namespace_of(found[one]) for one in self._specs if one in found
+                ):
+                    ended = MemberExit(code=code, output=await self.last_output(name))
+                    return MemberDied(member=name, detail="its container exited with an error", exit=ended)
 
     async def next_outside_change(self) -> ProblemNoted:
         return await self._incidents.outside_changes.get()

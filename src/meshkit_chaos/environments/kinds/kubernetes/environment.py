@@ -491,7 +491,7 @@ class KubernetesEnvironment:
         if pod is None or pod.terminating or not (end := self.scope.incidents.find_unexpected_exit(pod)):
             return None
         output = await fetch_log_tail(self.scope, pod, self.secrets.redactor, previous=pod.running)
-        return MemberExit(code=end["exitCode"], output=output)
+        return MemberExit(code=end["exitCode"], output=output, over_limit=end.get("reason") == "OOMKilled")
 
     async def read_crash_output(self, member: str) -> str:
         pod = self.scope.pods.last.get(member)

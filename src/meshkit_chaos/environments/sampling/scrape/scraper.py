@@ -2,8 +2,8 @@
 
 Samples get the labels ``instance`` and ``member``, and a target's own labels of these names become ``exported_…``, as in
 Prometheus. Each member gets an ``up`` sample of 1 or 0. A page with any problem yields only the cause, because a partial page
-is not evidence. A sample with its own timestamp is recorded with its age, and a round lists the pages that have not changed,
-because exporters may respond from a cache. The timeout must not exceed the interval.
+is not evidence. A sample with its own timestamp is recorded with its age, because exporters may respond from a cache. The
+timeout must not exceed the interval.
 """
 
 import asyncio
@@ -80,7 +80,6 @@ class Scraper:
         self._targets, self._wanted, self._client = targets, wanted, client
         self._timeout, self._max_page_bytes = timeout, max_page_bytes
         self._clock, self._on_round, self._overlaps = clock, on_round, overlaps
-        self._last_pages: dict[str, bytes] = {}
         # The deadline is tick + timeout, so rounds never overlap. A late start shortens the time left. With less than half
         # left, a timeout would be the runner's fault and not the member's, so the round is skipped.
         self._ticker = Ticker(every=every, grace=Duration(timeout.ns // 2), clock=clock)
@@ -126,7 +125,6 @@ class Scraper:
             for member, one in zip(targets, pages, strict=True)
             if isinstance(one, ScrapeFailure) and one.instrument
         }
-        bodies = {member: page.body for member, page in zip(targets, pages, strict=True) if isinstance(page, MetricsPage)}
         return Round(
             source=SCRAPE,
             tick=tick,
@@ -137,14 +135,7 @@ class Scraper:
             stalled=max((page.delay for page in pages if isinstance(page, MetricsPage)), default=0),
             took=max((page.took for page in pages if isinstance(page, MetricsPage)), default=0),
             overlapping=overlap.result() if overlap else UNSET,
-            unchanged=self._find_unchanged({member: body for member, body in bodies.items() if member not in failed}) or UNSET,
         ), samples
-
-    def _find_unchanged(self, pages: Mapping[str, bytes]) -> tuple[str, ...]:
-        """Return the members whose page is the same as their last usable one, and remember the new pages."""
-        unchanged = tuple(member for member, page in pages.items() if self._last_pages.get(member) == page)
-        self._last_pages.update(pages)
-        return unchanged
 
     async def _scrape_second_pod(self, member: str, *, within: Duration, start: int) -> tuple[list[Sample], str]:
         """Scrape a pod that is starting or terminating. It need not respond, and then has no samples."""

@@ -82,8 +82,13 @@ class IncidentWatcher:
         self._own_requests: Counter[tuple[str, str]] = Counter()
         self._reported: set[tuple[str, Change]] = set()
         self.outside_changes: asyncio.Queue[ProblemNoted] = asyncio.Queue()
+        self.exits: asyncio.Queue[tuple[str, int]] = asyncio.Queue()
+        """The name and the code of each exit that no fault caused."""
         self.stopped_outside: set[str] = set()
         """The containers that got a stop signal from outside the run, and have not started since."""
+
+    def ran_out_of_memory(self, name: str) -> bool:
+        return bool(self._incidents[name].oom_kills)
 
     def last_exit_code(self, name: str) -> int | None:
         """Return the code of a container's latest exit that no fault caused. A restart policy erases it from the container."""
@@ -201,6 +206,9 @@ class IncidentWatcher:
                 incidents.signalled = name in self._expected
                 self._expected.discard(name)
                 incidents.exit_codes += [] if incidents.signalled else [attributes.get("exitCode", "unknown")]
+                is_requested = incidents.signalled or name in self.stopped_outside or self._is_stopped_by_run(name)
+                if container in self._names and not is_requested and (code := self.last_exit_code(name)) is not None:
+                    self.exits.put_nowait((name, code))
             case "start" if attributes.get(ONE_OFF_LABEL) == "True":  # `compose run` starts a new container
                 self._on_one_off(name)
             case _:
