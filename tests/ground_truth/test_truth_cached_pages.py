@@ -54,11 +54,11 @@ def test_the_interval_contains_the_true_time(cache: Cache, length: float) -> Non
     assert measured["lo"] <= length * 1e9 <= measured["hi"] <= measured["lo"] + 1.25e9
 
 
-def test_changing_pages_and_timestamps_narrow_the_interval() -> None:
-    """Only a page that never changes costs its whole age."""
+def test_only_timestamps_narrow_the_interval() -> None:
+    """Other metrics that change prove nothing, because an exporter may cache a part of its page."""
     caches = (Cache(), Cache(declared=0.5, stamped=True), Cache(declared=0.5, busy=True), Cache(declared=0.5))
     measurements = (judge(CONVERGE, cache, outage(0, 2.13))["measured"] for cache in caches)
-    assert [round((measured["hi"] - measured["lo"]) / 1e9, 1) for measured in measurements] == [0.2, 0.2, 0.4, 0.7]
+    assert [round((measured["hi"] - measured["lo"]) / 1e9, 1) for measured in measurements] == [0.2, 0.2, 0.7, 0.7]
 
 
 @each_cache

@@ -1,8 +1,8 @@
 """What a scrape proves if the exporter may answer from a cache.
 
-A page was generated at most the plan's ``page_age`` before its scrape. A metric that has changed was generated after the previous
-page was served, and no page was generated before its own timestamps. An identical page is no new sample until it has lasted
-longer than ``page_age``. Only the metrics that a query reads count, because an exporter may cache just a part of its page.
+A page was generated at most the plan's ``page_age`` before its scrape. A metric that has changed was generated after the
+previous page was served, and no page was generated before its own timestamps. An identical page is no new sample until it has
+lasted longer than ``page_age``. Only the metrics that a query reads count, because an exporter may cache a part of its page.
 """
 
 import math
