@@ -65,7 +65,7 @@ def test_names_of_credentials():
     credentials = """db_password PGPASSWORD MYSQL_PWD apiToken X-Api-Key AWS_SECRET_ACCESS_KEY SECRET_KEY_BASE REDISCLI_AUTH
         RABBITMQ_DEFAULT_PASS RABBITMQ_ERLANG_COOKIE Authorization --requirepass spring.datasource.password TOKEN_2
         PGPASS pw db_pw SECRET_KEY_PROD passwordOfAdmin APIKeyStaging SLACK_WEBHOOK_URL STRIPE_SK SIGNING_KEY_OLD TOKEN_V2"""
-    settings = "token_ttl key_count PASSWORD_FILE key PWD OLDPWD bypass author monkey max_tokens secret_name AUTH_MODE"
+    settings = "token_ttl key_count PASSWORD_FILE key PWD OLDPWD bypass author monkey keys secret_name AUTH_MODE"
     assert [name for name in f"{credentials} {settings}".split() if is_credential(name, "x7-made-up")] == credentials.split()
 
 
@@ -93,7 +93,7 @@ def test_the_value_shows_whether_a_longer_name_holds_a_setting(name, value, expe
         r'{"SECRET_KEY_PROD":"<a\"b>","n":1}',
         r'{"msg":"{\"apiToken\":\"<abc>\",\"n\":1}"}',
         '{"X-Api-Key":["<abc>"]} {"name": "DB_PASSWORD", "value": "<abc>"}',
-        "{'client_secret': b'<abc>', :password => '<abc>'}",
+        "{'client_secret': b'<abc>', :password => '<abc>', :password=>'<abc>'}",
         "db:\n  password: <correct horse>\n  user: shop\n  token_prod: <abc>\n",
         "- name: API_TOKEN\n  value: <abc>\n",
         "private_key: |\n  <line one\n  line two>\nuser: shop",
@@ -104,13 +104,45 @@ def test_the_value_shows_whether_a_longer_name_holds_a_setting(name, value, expe
         "server --api-key <abc> --port 80 WEBHOOK_URL=<https://chat.example.org/T1/x7>",
         'cut short: "password": "<abc>',
         "fencing_token=17 token_count=5 key=user:17 auth:8080/login pass=3 use_token: false",
-        'invalid token: signature has expired; auth: connection refused; "password": null, "credentials": {"user": "a"}',
+        'invalid token: signature has expired; auth: connection refused; "password": null, "credentials": {"type": "a"}',
+        '{"tokens":["<x7a>","<x7b>"],"user":"ann"} {"secret":{"name":"db","value":"<abc>"},"user":"ann"}',
+        r'{"msg":"{\"passwords\":[\"<a ] b>\",\"<c>\"],\"user\":\"ann\"}"}',
+        "api_keys:\n  - <abc>\n  - '<d e>'\nuser: ann\npasswords:\n- <YWJj==>\nsecrets:\n  db: <abc>\nport: 80",
+        "- secrets:\n    db: <abc>\n  user: ann\n- other",
+        '{\n  "clientSecret":\n     "<abc>",\n  "tokens": [\n    "<x7a>"\n  ],\n  "user": "ann"\n}',
+        'Config { token: Some("<abc>"), secret: Some(Hidden { inner: "<abc>" }), api_key: None, user: "ann" }',
+        'token: Some(\n    "<abc>",\n),\nuser: "ann" api_key=SecretStr(\'<abc>\') token=<ab(cd> user=ann',
+        "[(b'authorization', b'Bearer <abc>'), (b'host', b'shop')] map[X-Api-Key:[<abc>] Accept:[*/*]]",
+        "[ 'server', '--password', '<abc>', '--token', '--port', '80' ] [\n  '--token',\n  '<abc>'\n]",
+        '{"key":"db.password","value":{"stringValue":"<abc>"}},{"key":"host","value":{"stringValue":"shop"}}',
+        "Array ( [password] => <abc> [user] => ann )",
+        'token=<abc> {"user": "ann"} secret=<Abc> ("ann") token=[<abc>]<def> user=ann',
+        'api_keys:\n  - <x7a>\n\n  - <x7b>\n"tokens": [\n"<x7c>"\n]\n"user": "ann"',
+        "token: [<abc>\nthe next line",
+        '{"field":"password","error":"too short"} ["password", "email", "name"] {"tokens":{"input":12,"output":7}}',
+        "cannot refresh token:\n    at refresh (client.js:12)",
+        "primary_key=id sort_key=created_at cache_key=user:42:profile routing_key=orders.created Unexpected token: x",
+        "primary_key=<Zm9vYmFyMTIz==> routing_key=<0a1b2c3d4e5f60718293a4b5c6d7e8f9>",
     ],
 )
 def test_a_value_beside_its_name_is_masked(text):
     """Exactly the parts in angle brackets are masked, and masking again changes nothing."""
     masked = Redactor().text(re.sub(r"<([^>]*)>", r"\1", text))
     assert masked == Redactor().text(masked) == re.sub(r"<[^>]*>", "[secret]", text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "<db><password>%s</password><user>ann</user></db>",
+        '<wsse:Password Type="text">\n  %s\n</wsse:Password><token><![CDATA[%s]]></token>',
+        '<name>db.password</name>\n<value>%s</value> <add key="ApiKey" value="%s"/>',
+        "usage: login <token> [options]",
+    ],
+)
+def test_a_value_in_xml_is_masked(text):
+    """The markup around it stays."""
+    assert Redactor().text(text.replace("%s", "made up")) == text.replace("%s", "[secret]")
 
 
 def test_a_message_about_a_member_stays_readable(environment):
@@ -131,7 +163,25 @@ def test_masked_json_stays_valid_and_redact_overrides_names():
 
 @pytest.mark.timeout(60)
 @pytest.mark.parametrize(
-    "piece", ["token=", 'token="', "key_a=/a", "a", "token:", "password: |\n ", "--token ", "token=[secret "]
+    "piece",
+    [
+        "token=",
+        'token="',
+        "key_a=/a",
+        "a",
+        "token:",
+        "password: |\n ",
+        "--token ",
+        "token=[secret ",
+        "token:[",
+        "token: A(",
+        "<token>",
+        ":token>",
+        ' a="token"',
+        "'token',",
+        " token:\n",
+        "token:\n\n",
+    ],
 )
 def test_masking_takes_linear_time(piece):
     """Quadratic work on this line would take hours."""

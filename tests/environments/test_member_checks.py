@@ -91,6 +91,32 @@ def test_http_check_evaluates_status_and_json_path(named: dict[str, object], ans
 
 
 @pytest.mark.parametrize(
+    ("path", "shown"),
+    [
+        *((path, "[secret]") for path in ("token", "secret.value", "api_keys.0", "api_keys", '["db.password"]')),
+        ("secret.name", "'shop'"),
+        ("auth.state", "'down'"),
+        ("fencing_token", "17"),
+    ],
+)
+def test_the_value_at_a_path_that_names_a_credential_is_masked(path: str, shown: str) -> None:
+    """The check still compares the real value."""
+    document = {"token": "x7", "secret": {"name": "shop", "value": "x7"}, "api_keys": ["x7"], "db.password": 1234}
+    document |= {"auth": {"state": "down"}, "fencing_token": 17}
+
+    async def run() -> CheckResult:
+        async with httpx2.AsyncClient(transport=httpx2.MockTransport(lambda _: httpx2.Response(200, json=document))) as client:
+            check = HttpCheck(url="http://shop/", path=path, equals="x7")
+            secrets = Secrets.from_description(parse_test_environment())
+            return await run_redacted_check(
+                check, values={}, secrets=secrets, may_run=frozenset(), client=client, timeout=SECOND
+            )
+
+    result = asyncio.run(run())
+    assert (result.ok, result.detail) == (value_at(document, path) == "x7", f"{path} is {shown}")
+
+
+@pytest.mark.parametrize(
     ("answer", "number"),
     [
         (b'{"n": 7}', 7.0),

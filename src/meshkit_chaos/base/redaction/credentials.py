@@ -26,7 +26,7 @@ OUTPUT_POSITIONS: Final = (
     re.compile(r'\w:(?P<value>[^\s:"]{1,256})(?=@\w{0,10}\()'),  # Go's user:password@tcp(host)
     re.compile(r'(?<!\S)(?:--user|-u)[ =][^\s:"]{0,256}:(?P<value>[^\s"]+)'),
     re.compile(r"(?i)authorization(?:\\?[\"'])?[:=] ?\[?(?:\\?[\"'])?(?:basic|bearer|token) (?P<value>[^\s\"'\\,;]+)"),
-    re.compile(r"(?i)(?:password|(?<=;)\s?pwd|(?<=[?&])sig)=(?P<value>\{[^}\n]{1,256}\}|[^\s\"'\\&;]+)"),
+    re.compile(r"(?i)(?:password|(?<=;)\s?pwd|(?<=[?&])sig)=(?!>)(?P<value>\{[^}\n]{1,256}\}|[^\s\"'\\&;]+)"),
     re.compile(r"(?i)oracle:\w+:\w+/(?P<value>[^\s@]{1,256})(?=@)"),
 )
 """The positions of credentials in any text: a URL's password or token, an authorization header, and a connection string."""

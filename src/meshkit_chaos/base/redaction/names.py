@@ -12,7 +12,7 @@ _LAST_WORD: Final = re.compile(
 )
 _PASSWORD_WORD: Final = re.compile(r"(password|passwd|passphrase|secret|credential|(api|access|private)_?key)s?\d*(_|$)")
 _TOKEN_WORD: Final = re.compile(r"(token|authorization)\d*(_|$)")
-_AMBIGUOUS_WORD: Final = re.compile(r"(^|_)(pass|pw|auth|cookie|webhook|sk)\d*(_|$)|(^|_)(key|pwd)\d*_")
+_AMBIGUOUS_WORD: Final = re.compile(r"(^|_)(pass|pw|auth|cookies?|webhook|sk|tokens)\d*(_|$)|(^|_)(key|pwd)\d*_|_keys(_|$)")
 """Words that also name ordinary things, such as a service called ``auth``."""
 _PROPERTY: Final = re.compile(r"_(file|path|dir|name|type|mode|method|count|total|length|size|ttl|timeout)$")
 """The last word of a name that describes a credential without holding it."""
@@ -25,6 +25,8 @@ _PLAIN_ITEM: Final = re.compile(
     rf"{_QUANTITY}|{_WORD}|{_HOST}|{_SHORT_HOST}:\d{{1,5}}|[a-z]+://(?:{_HOST}|{_SHORT_HOST}:\d+)/?"
 )
 _HOST_NAME: Final = re.compile(r"(^|_)(host|hostname|server)s?$")
+_LOOKUP_NAME: Final = re.compile(r"(?i)((primary|foreign|sort|partition|shard|cache|routing)[_.-]?key|unexpected token)\Z")
+_IDENTIFIER: Final = re.compile(rf"(?:(?:{_WORD}|\d{{1,10}})(?:[_.:/-]|\Z)){{1,6}}|\W{{1,3}}")
 _PATH: Final = re.compile(r"\.{0,2}(/[a-z\d._-]{1,30})+/?")
 _MAX_SETTING_DIGITS: Final = 5
 
@@ -73,6 +75,18 @@ def is_credential(name: str, value: str) -> bool:
     if is_number(value):
         return is_password_name(name) and value.isdecimal() and len(value) > _MAX_SETTING_DIGITS
     return is_unambiguous_name(name) or not is_plain(value, name)
+
+
+def is_counter(name: str, value: str) -> bool:
+    return is_number(value) and not is_password_name(name)
+
+
+def is_identifier(name: str, value: str) -> bool:
+    """Return whether a key or token only identifies something, as in ``sort_key=created_at``.
+
+    The value must agree, because Azure's primary key and PagerDuty's routing key are credentials.
+    """
+    return bool(_IDENTIFIER.fullmatch(value) and _LOOKUP_NAME.search(name))
 
 
 def is_number(value: str) -> bool:

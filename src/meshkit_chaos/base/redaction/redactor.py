@@ -7,7 +7,7 @@ from typing import Final
 from meshkit_chaos.base.redaction.credentials import MASK, REFERENCE, is_literal, mask, mask_positions
 from meshkit_chaos.base.redaction.encodings import MIN_SECRET_LENGTH, secret_forms
 from meshkit_chaos.base.redaction.named_values import mask_named_values
-from meshkit_chaos.base.redaction.names import is_number, is_password_name, is_plain
+from meshkit_chaos.base.redaction.names import is_counter, is_plain
 from meshkit_chaos.base.redaction.settings import CredentialFinder
 
 _NUMBER_START: Final = re.compile(rb'(?:":|[\[,])\s*[-0-9.]{0,40}\Z')
@@ -157,12 +157,21 @@ class Redactor:
         text = self.declared.data(data).decode(errors="surrogateescape")
         return self._mask_output(text, ()).encode(errors="surrogateescape")
 
+    def is_credential_at(self, path: str, value: str) -> bool:
+        """Return whether the keys of a JSON path, such as ``secret.value`` or ``tokens.0``, mark its value as a credential."""
+        keys = re.findall(r"[^\W\d][\w-]*", path)
+        overridden = next((key for key in reversed(keys) if key in self._names), None)
+        return self._marks_credential(overridden or ".".join(keys), value)
+
     def label(self, name: str, value: str) -> str:
         """Return the value of a metric label without secrets or credentials."""
-        is_counter = is_number(value) and not is_password_name(name) and name not in self._names
-        if self._finder.is_credential(name, value) and is_literal(value) and not is_counter:
+        if self._marks_credential(name, value):
             return mask()
         return self.declared.text(value) if self._names.get(name) is False else self.text(value)
+
+    def _marks_credential(self, name: str, value: str) -> bool:
+        is_harmless = not is_literal(value) or (is_counter(name, value) and name not in self._names)
+        return self._finder.is_credential(name, value) and not is_harmless
 
     def _mask_output(self, text: str, subjects: Container[str]) -> str:
         return mask_positions(mask_named_values(self._replace_credentials(text), self._names, subjects=subjects))

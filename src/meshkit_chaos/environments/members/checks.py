@@ -17,6 +17,8 @@ import httpx2
 from msgspec import structs
 
 from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.base.redaction.credentials import mask
+from meshkit_chaos.base.redaction.redactor import Redactor
 from meshkit_chaos.environments.commands.allowlist import Allowlist
 from meshkit_chaos.environments.commands.processes import MARKER_VARIABLE
 from meshkit_chaos.environments.members.membership import RunCheck
@@ -61,7 +63,20 @@ async def run_redacted_check(
     result = await run_check(filled, client=client, timeout=timeout, marker=marker, reach=reach, folder=folder)
     # A TCP server's error follows its banner. The end of a truncated response could be half of a secret, though.
     keep_end = isinstance(check, TcpCheck) and not result.detail.endswith("…")
-    return CheckResult(result.ok, _to_single_line(secrets.redactor.text(result.detail), keep_end=keep_end), result.value)
+    detail = _redact_detail(filled, result.detail, secrets.redactor)
+    return CheckResult(result.ok, _to_single_line(detail, keep_end=keep_end), result.value)
+
+
+def _redact_detail(check: Check, detail: str, redactor: Redactor) -> str:
+    """Redact what a check received, including the value at a ``path`` that names a credential."""
+    if isinstance(check, HttpCheck) and check.path is not None and detail.startswith(start := _introduce_value(check.path)):
+        is_credential = redactor.is_credential_at(check.path, detail.removeprefix(start).strip("'"))
+        detail = start + mask() if is_credential else detail
+    return redactor.text(detail)
+
+
+def _introduce_value(path: str) -> str:
+    return f"{path} is "
 
 
 def reconnect_unless_member(check: Check) -> Check:
@@ -198,7 +213,9 @@ def check_json_body(check: HttpCheck, body: bytes) -> CheckResult:
     found = value_at(document, check.path)
     if found is ABSENT:
         return CheckResult(False, f"the response has no {check.path}{dotted_key_hint(document, check.path)}: {_excerpt(body)}")
-    return CheckResult(_matches_expected(check, found, document), f"{check.path} is {found!r}", _parse_number(found))
+    return CheckResult(
+        _matches_expected(check, found, document), _introduce_value(check.path) + repr(found), _parse_number(found)
+    )
 
 
 def _matches_expected(check: HttpCheck, value: object, document: object) -> bool:
