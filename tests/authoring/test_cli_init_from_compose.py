@@ -10,6 +10,7 @@ import pytest
 import yaml
 from in_process_cli import command
 
+from meshkit_chaos.authoring.from_compose.starter_scenarios import reads_an_answer
 from meshkit_chaos.environments.kinds.compose.driver import _dry_run_state
 from meshkit_chaos.environments.kinds.compose.project.runner import ComposeProject
 from meshkit_chaos.scenario.input_files import load_environment_file, load_scenarios_alone
@@ -183,18 +184,44 @@ def test_ordinary_projects_are_sorted(case: str) -> None:
     [
         (("", ""), "api-killed web-killed"),
         (("nc -z localhost 8000", "echo > /dev/tcp/localhost/8000"), "api-killed web-killed"),
-        (("shopctl ping", ""), "web-killed"),
-        (("shopctl ping", "curl -f localhost:8000/up"), ""),
+        (("nc 127.0.0.1 8000 < /dev/null", "shopctl ping"), "api-killed web-killed"),
+        (("pg_isready", ""), "api-killed web-killed"),
+        (("pg_isready", "curl -f localhost:8000/up"), ""),
     ],
 )
 def test_a_check_that_only_connects_is_named(checks: tuple[str, str], incomplete: str) -> None:
-    """A health check counts for its own service, and only if it reads an answer."""
+    """Every health check can fail a scenario, but it opens the gate only if all are known to read an answer."""
     health = [{"healthcheck": {"test": check}} if check else {} for check in checks]
     made = init({"api": WEB | health[0], "web": WEB | health[1]}, "--format=json").data
     scenarios = load_scenarios_alone(Path("chaos/chaos-scenarios.yaml")).scenarios
     assert [scenario.id for scenario in scenarios if only_checks_open_ports(scenario)] == incomplete.split()
+    assert all(any(one.indicator == "all-ready" for one in scenario.objectives) == any(checks) for scenario in scenarios)
     assert command("lint", *made["files"]).out.count("MC142") >= len(incomplete.split())
     assert_lints_once_completed(made)
+
+
+def test_only_known_clients_count_as_reading_an_answer() -> None:
+    """The client must be the program that runs, and its failure must fail the check."""
+    known = [
+        "curl -fsS http://localhost/up || exit 1",
+        "/bin/sh -ec test -f /ready && PGUSER=shop timeout 2 /usr/bin/pg_isready",
+        "redis-cli -p 7000 ping | grep PONG",
+        "echo ruok | nc -w 2 localhost 2181 | grep imok",
+    ]
+    unknown = [
+        "",
+        "/healthcheck.sh",
+        "socat /dev/null TCP:localhost:80",
+        "netstat -ltn | grep 8080",
+        "pgrep mysql",
+        "curl --version",
+        "curl telnet://localhost:80",
+        "curl -f localhost || nc -z localhost 80",
+        "pg_isready; exit 0",
+        "wget -qO- localhost | cat",
+        "echo | nc -v localhost 80 2>&1 | grep open",
+    ]
+    assert list(filter(reads_an_answer, known + unknown)) == known
 
 
 def test_a_service_that_names_the_host_gets_a_note() -> None:

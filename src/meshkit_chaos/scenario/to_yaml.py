@@ -211,7 +211,7 @@ def _dump_request(check: Check) -> YamlMapping:
         case CommandCheck():
             return {"command": list(check.argv)}
         case ReadyCheck():
-            return {"ready": True}
+            return {"ready": "unverified" if check.unverified else True}
         case CertificateCheck():
             return {"certificate": True}
         case _:

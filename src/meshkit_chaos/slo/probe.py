@@ -64,8 +64,13 @@ class CommandCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="co
     writes: bool | UnsetType = UNSET
 
 
-class ReadyCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="ready"):
-    """A check that reads Docker's health status of a member, or the Ready condition of its pod. Only probes use it."""
+class ReadyCheck(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="check", tag="ready"):
+    """A check that reads Docker's health status of a member, or the Ready condition of its pod. Only probes use it.
+
+    ``unverified`` is true if the health check behind that status may only test a port.
+    """
+
+    unverified: bool = False
 
 
 class CertificateCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="certificate"):

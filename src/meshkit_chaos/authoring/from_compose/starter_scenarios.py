@@ -33,7 +33,7 @@ indicators:
 """
 _READY_INDICATOR: Final = """\
   all-ready:
-    probe: {ready: true, need: all}
+    probe: {{ready: {ready}, need: all}}
     description: all members pass their own health checks
 """
 _OTHERS_INDICATOR: Final = """\
@@ -66,10 +66,8 @@ def add_scenario_file(
 
     ``ready_s`` is the time within which the platform must report a member as ready again, or 0 to ignore that status.
     ``ready_lag_s`` is how long a health check can fail before that status changes. ``answering`` are the members whose health
-    check reads an answer. Any other status must not make a scenario that only connects look like one that the gate accepts.
+    check is known to read an answer. Any other status can fail a scenario, but cannot open the release gate.
     """
-    has_status = {member.name for member in draft.layout.members if ready_s and (path or member.name in answering)}
-    ready_s = ready_s if has_status else 0
     respond = f"respond at {path}" if path else "accept connections"
     checked = f"{respond} and pass their health checks" if ready_s else respond
     draft.notes.append(f"the scenarios only check that members {checked}; add a probe for a real request to {SCENARIOS}")
@@ -84,58 +82,64 @@ def add_scenario_file(
         check=check,
         respond=respond,
     )
-    text += _READY_INDICATOR if ready_s else ""
-    has_peers = len(container_names(draft.layout.members)) > 1
-    text += "".join(_OTHERS_INDICATOR.format(state=state) for state in limits if has_peers)
-    # The kernel accepts connections for a frozen process, so only a request can observe a pause.
-    faults = {"kill": "killed", "pause": "frozen"} if path else {"kill": "killed"}
-    scenarios = ""
-    for group, services in _group_members(draft).items():
-        own = limits if has_status.issuperset(service.name for service in services) else {"up": recover_s}
-        promise, requirements = _format_requirements(own, ready_lag_s=ready_lag_s, has_peers=has_peers)
-        if own != limits:
-            requirements = "    steady_state: {for: 3s, within: 60s, indicators: [all-up]}\n" + requirements
-        for fault, outcome in faults.items():
-            tags, names = "" if scenarios else "    tags: [smoke]\n", format_flow(container_names(services))
-            scenarios += _SCENARIO.format(group=group, outcome=outcome, promise=promise, tags=tags, fault=fault, names=names)
-            scenarios += requirements
-    draft.files[SCENARIOS] = f"{text}\nscenarios:{scenarios}"
-
-
-def _format_requirements(limits: dict[str, int], *, ready_lag_s: int, has_peers: bool) -> tuple[str, str]:
-    """Return the end of a scenario's title, and its objectives. ``limits`` has the seconds to be up and, perhaps, ready."""
+    is_verified = all(member.name in answering for member in draft.layout.members)
+    text += _READY_INDICATOR.format(ready="true" if path or is_verified else "unverified") if ready_s else ""
     promise = "it is " + " and ".join(f"{state} within {limit}s" for state, limit in limits.items())
-    objectives = [f"{{recover: all-up, within: {limits['up']}s}}"]
-    if ready_s := limits.get("ready"):  # a short pause may end before the platform notices it
+    objectives = [f"{{recover: all-up, within: {recover_s}s}}"]
+    if ready_s:  # a short pause may end before the platform notices it
         onset = f", onset_within: {ready_s + ready_lag_s}s" if ready_lag_s else ""
         objectives.append(f"{{recover: all-ready, within: {ready_s}s{onset}, disturbance: optional}}")
     requirements = _format_list("objectives", objectives)
-    if has_peers:
+    if len(container_names(draft.layout.members)) > 1:
+        text += "".join(_OTHERS_INDICATOR.format(state=state) for state in limits)
         promise = f"all members but one stay up, and {promise}"
         requirements += _format_list("invariants", [f"{{always: others-{state}, tolerate: 5s}}" for state in limits])
-    return promise, requirements
+    # The kernel accepts connections for a frozen process, so only a request can observe a pause.
+    faults = {"kill": "killed", "pause": "frozen"} if path else {"kill": "killed"}
+    draft.files[SCENARIOS] = f"{text}\nscenarios:{_format_scenarios(draft, faults, promise, requirements)}"
 
 
 def _format_list(key: str, items: list[str]) -> str:
     return f"    {key}:\n" + "".join(f"      - {item}\n" for item in items)
 
 
-def _group_members(draft: Draft) -> dict[str, list[Service]]:
-    """Return the members in groups whose names differ only in a number."""
-    groups: dict[str, list[Service]] = {}
+def _format_scenarios(draft: Draft, faults: dict[str, str], promise: str, requirements: str) -> str:
+    """Return one scenario for each fault and each group of members whose names differ only in a number."""
+    groups: dict[str, list[str]] = {}
     for member in draft.layout.members:
-        groups.setdefault(member.name[:50].rstrip("-0123456789") or "member", []).append(member)
-    return groups
+        groups.setdefault(member.name[:50].rstrip("-0123456789") or "member", []).extend(member.member_names)
+    text = ""
+    for group, names in groups.items():
+        for fault, outcome in faults.items():
+            tags = "" if text else "    tags: [smoke]\n"
+            text += _SCENARIO.format(
+                group=group, outcome=outcome, promise=promise, tags=tags, fault=fault, names=format_flow(names)
+            )
+            text += requirements
+    return text
 
 
-_PORT_TEST: Final = re.compile(r"\b(nc|ncat|netcat)\b[^|;]* -\w*z|/dev/tcp/(?!.*\b(grep|read)\b)|^(true|exit 0)$")
+_CLIENTS: Final = (
+    r"(curl|wget) (?!.*telnet://).*(https?://|localhost|127\.0\.0\.1)",
+    r"(redis|valkey|keydb)-cli .*(?i:ping|info)",
+    r"(mysqladmin|mariadb-admin) .*(ping|status)",
+    r"(grpc[_-]health[_-]probe|grpcurl|pg_isready|psql|mysql|mariadb|mongosh|mongo|cqlsh|etcdctl)( |$)",
+    r"(rabbitmq-diagnostics|kafka-(topics|broker-api-versions)(\.sh)?) ",
+    r"(echo|printf) [^|]*\| *(nc|ncat|netcat) (?!.*-\w*[vz])[^|]*\| *grep ",
+)
+"""The commands that are known to fail unless a server answers."""
+_WRAPPERS: Final = r"""(\S*sh( -\w+)+ ["']?|exec |timeout \S+ |\w+=\S* )*"""
+_CLIENT_CALL: Final = re.compile(rf"{_WRAPPERS}(\S*/)?({'|'.join(_CLIENTS)})")
+_FAILURE_EXIT: Final = re.compile(r"""\|\| *(exit [1-9]\d*|false)[\s;"']*$""")
+_IGNORED_STATUS: Final = re.compile(r"[;\n]|\|(?! *(grep|jq|nc|ncat|netcat) )")
 _CONNECT_LINE: Final = re.compile(r"^( +)tcp: ", re.MULTILINE)
 _COMPLETION: Final = "add `send` and `expect`, or use `http: {url: …}`"
 
 
 def reads_an_answer(health_check: str) -> bool:
-    """Return whether the command of a health check does more than connect to a port."""
-    return bool(health_check) and not _PORT_TEST.search(health_check)
+    """Return whether a health check is known to fail without an answer. Any other command may only test a port or a file."""
+    command = _FAILURE_EXIT.sub("", health_check).strip()
+    return not _IGNORED_STATUS.search(command) and any(_CLIENT_CALL.match(part.strip()) for part in command.split("&&"))
 
 
 def mark_incomplete_probes(draft: Draft) -> None:
@@ -151,6 +155,10 @@ def mark_incomplete_probes(draft: Draft) -> None:
         f"complete {format_list(places)}: {_COMPLETION}; a check that only connects cannot open the release gate for "
         f"{format_list(incomplete)}"
     )
+    if "ready: unverified" in text:
+        draft.notes.append(
+            "if every member has a health check that reads an answer, change `ready: unverified` to `true` instead"
+        )
 
 
 _ADDRESS: Final = "${member.host}:${member.port.main}"

@@ -11,7 +11,7 @@ from meshkit_chaos.scenario.lint.exported_series import ExportedSeries
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Band, Indicator, TcpCheck, promql
-from meshkit_chaos.slo.probe import PROBE_SERIES
+from meshkit_chaos.slo.probe import PROBE_SERIES, ReadyCheck
 from meshkit_chaos.slo.promql import Matcher, Query
 from meshkit_chaos.slo.promql.empty_results import is_filter
 from meshkit_chaos.slo.promql.query_text import find_variables
@@ -100,10 +100,14 @@ def only_checks_open_ports(scenario: Scenario, objectives: Collection[str] = ())
 
 
 def _reads_only_open_ports(indicator: Indicator, indicators: Sequence[Indicator]) -> bool:
-    if not (connecting := connect_only_probes(indicator, indicators)):
+    try:
+        query = promql.parse(indicator.query)
+    except promql.PromQLError:
         return False
-    query = promql.parse(indicator.query)
-    others = (one.probe.name for one in indicators if one.probe is not None and one.probe.name not in connecting)
+    probes = [one.probe for one in indicators if one.probe is not None]
+    unverified = (probe.name for probe in probes if probe.check == ReadyCheck(unverified=True))
+    connecting = {*connect_only_probes(indicator, indicators), *unverified}
+    others = (probe.name for probe in probes if probe.name not in connecting)
     return reads_only_probes(query, connecting) and not probes_read_by(query, others)
 
 

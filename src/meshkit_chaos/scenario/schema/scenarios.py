@@ -60,9 +60,10 @@ class ProbeText(CheckText):
 
     CHECKS: ClassVar[tuple[str, ...]] = (*CheckText.CHECKS, "ready", "certificate")
 
-    ready: Literal[True] | None = optional_key(
+    ready: Literal[True, "unverified"] | None = optional_key(
         "Send no request, and read whether Docker reports the container as healthy, or Kubernetes reports the pod as Ready. "
-        "That status lags behind the member by up to several intervals of its health check."
+        "That status lags behind the member by up to several intervals of its health check. Write `unverified` if that "
+        "check may only test a port: the probe can then fail a scenario, but cannot open the release gate."
     )
     certificate: Literal[True] | None = optional_key(
         "Check that a new TLS handshake returns the certificate that is in the member's file, which shows whether the member "
@@ -97,7 +98,9 @@ class ProbeText(CheckText):
     )
 
     def value(self) -> Check:
-        return ReadyCheck() if self.ready else CertificateCheck() if self.certificate else super().value()
+        if self.ready:
+            return ReadyCheck(unverified=self.ready == "unverified")
+        return CertificateCheck() if self.certificate else super().value()
 
 
 class IndicatorText(StrictModel):

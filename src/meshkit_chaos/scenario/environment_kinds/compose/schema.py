@@ -66,7 +66,8 @@ class ComposeProjectText(StrictModel):
     )
     host_ports: list[Annotated[int, Field(ge=1, le=65_535)]] | None = optional_key(
         "The ports of the host that services connect to. A run blocks the others. Published ports in this list keep their "
-        "numbers in a run. Required, even as an empty list, if a service names the host.",
+        "numbers in a run, and any other port requires `accept_risks: [outside-access]`. "
+        "Required, even as an empty list, if a service names the host.",
         examples=[[7001, 7002]],
     )
     helper_image: Line | None = optional_key(
