@@ -225,6 +225,7 @@ CHECKSUM_FOLDERS = {"ci/pipelines": "pipelines", "environments/compose": "contai
 
 TIMED = (
     "bisect/test_bisect_pipelines.py",
+    "environments/proxy/test_proxy_real_events.py",
     "ci/pipelines/test_azure_pipelines.py",
     "ci/pipelines/test_nightly_notifications.py",
     "ci/test_ci_secrets.py",

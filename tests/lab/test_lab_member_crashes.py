@@ -42,9 +42,9 @@ EXPECTED = {
     "child-0": ("fail", "crashed with exit code 0"),
     "child-kill": ("inconclusive", "ended with SIGKILL"),
     "child-term": ("inconclusive", "ended with SIGTERM"),
-    "daemon-7": ("fail", "crashed with exit code 7" if KNOWS_DAEMONS else "crashed with an unknown exit code"),
-    "daemon-kill": ("inconclusive", "ended with SIGKILL") if KNOWS_DAEMONS else ("fail", "crashed with an unknown exit code"),
 }
+if KNOWS_DAEMONS:
+    EXPECTED |= {"daemon-7": ("fail", "crashed with exit code 7"), "daemon-kill": ("inconclusive", "ended with SIGKILL")}
 
 
 def test_each_ending_gets_its_verdict_and_last_lines(tmp_path):

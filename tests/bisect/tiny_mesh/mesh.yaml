@@ -16,6 +16,7 @@ roles:
     http: {url: "http://${member.host}:${member.port.metrics}/", path: leads, equals: 1}
 metrics:
   url: http://${member.host}:${member.port.metrics}/metrics
+  page_age: 0s
   every: 200ms
   timeout: 200ms
   names: [mesh_leads]

@@ -11,7 +11,9 @@ from collections.abc import Collection
 from typing import Final
 
 from meshkit_chaos.environments.commands.processes import pidfd_open
+from meshkit_chaos.environments.kinds.process.procfs import stat_field
 
+_EXIT_STATUS_FIELD: Final = 52
 # From linux/pidfd.h. Linux keeps the wait status of any process in its pidfd since 6.15.
 _PIDFD_GET_INFO: Final = 0xC040FF0B
 _PIDFD_INFO_EXIT: Final = 1 << 3
@@ -32,6 +34,8 @@ class _MainProcess:
         """Return the exit code, the negative number of the fatal signal, or None if neither is known."""
         if self._child is not None:
             return self._child.poll()
+        if status := stat_field(self.pid, _EXIT_STATUS_FIELD):  # init can take seconds to reap it
+            return os.waitstatus_to_exitcode(status)
         try:
             mask, status = _PIDFD_INFO.unpack(fcntl.ioctl(self._pidfd, _PIDFD_GET_INFO, _PIDFD_INFO.pack(_PIDFD_INFO_EXIT, 0)))
         except OSError, ValueError:
