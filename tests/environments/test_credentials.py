@@ -109,6 +109,7 @@ def test_the_value_shows_whether_a_longer_name_holds_a_setting(name, value, expe
         r'{"msg":"{\"passwords\":[\"<a ] b>\",\"<c>\"],\"user\":\"ann\"}"}',
         "api_keys:\n  - <abc>\n  - '<d e>'\nuser: ann\npasswords:\n- <YWJj==>\nsecrets:\n  db: <abc>\nport: 80",
         "- secrets:\n    db: <abc>\n  user: ann\n- other",
+        "password  = <abc>\nDB_PASSWORD      : <abc>\nuser\t= ann",
         '{\n  "clientSecret":\n     "<abc>",\n  "tokens": [\n    "<x7a>"\n  ],\n  "user": "ann"\n}',
         'Config { token: Some("<abc>"), secret: Some(Hidden { inner: "<abc>" }), api_key: None, user: "ann" }',
         'token: Some(\n    "<abc>",\n),\nuser: "ann" api_key=SecretStr(\'<abc>\') token=<ab(cd> user=ann',

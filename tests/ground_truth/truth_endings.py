@@ -132,7 +132,7 @@ class LoadClient:
         since = system.now() - system.reverted
         symptom = "errors" if ending.never_worked else ending.symptom if 0 <= since < ending.recovers_after else ""
         fails = {"errors": True, "every other request": system.requests % 2, "stuck four seconds in five": since % 5 < 4.2}
-        fails["one member"] = member == "node-3"
+        fails["one member"] = member == "node-3" and system.requests % 8
         await asyncio.sleep({"hangs": 3600, "slow": SLOW}.get(symptom, 0.01))
         return Reply("fail", error="status 500") if fails.get(symptom) else Reply("ok")
 

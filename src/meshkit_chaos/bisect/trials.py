@@ -120,7 +120,7 @@ def describe_indirect_failures(trials: Sequence[CommitTrial], *, subject: str) -
     """Yield a note with the most common cause, if any of these runs failed for a reason other than an objective."""
     if causes := [trial.cause for trial in trials if trial.cause]:
         runs = f"{len(causes)} of {format_count(len(trials), 'run')}"
-        yield f"In {runs} of {subject}: {_most_common(causes)}"
+        yield f"In {runs} of {subject}, something other than an objective failed, for example: {_most_common(causes)}"
 
 
 def with_limit(trial: CommitTrial, limit: int) -> CommitTrial:

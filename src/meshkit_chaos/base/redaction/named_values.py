@@ -36,7 +36,7 @@ _NAME: Final = re.compile(
     rf"""(?<![\w.-])(?<!://)(?<!</)(?P<name>[\w.-]{{1,{_MAX_NAME_LENGTH}}}+)(?P<closed>{_QUOTE})?{_COLOUR}\]?
     (?P<field>(?:</\w+>)?[\s,<]{{1,80}}+(?:{_QUOTE})?(?i:value)(?:{_QUOTE})?)?  # the name and the value are separate fields
     (?:
-        [ \t]?(?P<sign>=>|=(?!=)|:(?![:/]))
+        [ \t]{{0,80}}+(?P<sign>=>|=(?!=)|:(?![:/]))
         | (?P<element>(?:[ ][\w:]+="[^"<]*"){{0,8}}+>)(?=\s*+(?:<!\[CDATA\[[^<]*+|[^<>]*+)</)
         | (?(closed)(?P<item>,)(?=\s*+{_COLOUR}b?{_QUOTE}[^-])|(?P<word>)(?=[ ][^\s-]))
     )""",

@@ -418,7 +418,7 @@ class Engine:
         self._good_before = list(dict.fromkeys((*scenario.steady_state.indicators, *verified)))
         self._added_before = self._workloads.added_values()
         for load in self._workloads.loads.values():
-            load.served_in_baseline = len(load.members_serving(since=self._state.baseline_since))
+            load.note_baseline(since=self._state.baseline_since)
         self.emit(ev.FingerprintTaken(when="before", members=self._before, executables=executables or UNSET))
 
     async def _await_condition(self, node_id: str) -> None:

@@ -5,7 +5,7 @@ The load shares the runner's event loop, so every request also records how much 
 
 import asyncio
 import resource
-from bisect import insort
+from bisect import bisect_left, insort
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
@@ -47,7 +47,7 @@ class RunningLoad:
         self.requests: list[LoadRequest] = []
         """All completed requests, ordered by their start."""
         self.members, self.served_in_baseline = members, 0
-        self._last_success: dict[str, int] = {}
+        self._by_member: dict[str, list[LoadRequest]] = {member: [] for member in members}
         self.stopping = False
         self.repeated = 0
         self.under_way = asyncio.Event()
@@ -102,9 +102,14 @@ class RunningLoad:
             for window in self._windows.values():
                 window.append(task)
 
-    def members_serving(self, *, since: int) -> set[str]:
-        """Return the members that succeeded with a request that was sent at or after a monotonic time."""
-        return {member for member, start in self._last_success.items() if start >= since}
+    def note_baseline(self, *, since: int) -> None:
+        """Count the members that served the load throughout the baseline. Two successive leaders do not count as two."""
+        self.served_in_baseline = len(self.members_serving(since=since, share=0.8))
+
+    def members_serving(self, *, since: int, share: float = 0.5) -> set[str]:
+        """Return the members on which more than a share of the requests since a monotonic time succeeded."""
+        recent = {name: sent[bisect_left(sent, since, key=attrgetter("start")) :] for name, sent in self._by_member.items()}
+        return {name for name, sent in recent.items() if sum(not request.failed for request in sent) > share * len(sent)}
 
     def complete_until(self, now: int) -> int:
         """Return the time before which every request that was sent has its outcome."""
@@ -149,9 +154,9 @@ class RunningLoad:
         request = LoadRequest(start, outcome, error and self._mask(error), late + took, late + delay)
         self.completed.append(request)
         insort(self.requests, request, key=attrgetter("start"))
+        insort(self._by_member[member], request, key=attrgetter("start"))
         del self._pending[due]
         if outcome == "ok":
-            self._last_success[member] = max(start, self._last_success.get(member, 0))
             self.under_way.set()
         return request
 

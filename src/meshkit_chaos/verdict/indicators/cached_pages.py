@@ -1,6 +1,6 @@
 """What a scrape proves if the exporter may answer from a cache.
 
-A page was generated at most the plan's ``page_age`` before its scrape. A metric that has changed was generated after the
+A page was generated at most the plan's ``page_age`` before its scrape. A series that has changed was generated after the
 previous page was served, and no page was generated before its own timestamps. An identical page is no new sample until it has
 lasted longer than ``page_age``. Only the metrics that a query reads count, because an exporter may cache a part of its page.
 """
@@ -30,8 +30,8 @@ _AVERAGED_ROUNDS: Final = 20
 """The most rounds, beyond the age of the pages, over which a counter's increase is averaged."""
 
 
-type _Metrics = dict[str, dict[Labels, float | None]]
-"""The values of one member's series, by metric. NaN is None, so that it equals itself."""
+type _Metrics = dict[Labels, float | None]
+"""The values of one member's series. NaN is None, so that it equals itself."""
 
 
 class Pages(NamedTuple):
@@ -72,7 +72,7 @@ class PageAges:
         for member in filter(self._is_read, _scraped_members(storage, a_round)):
             last, oldest, sampled = self._pages.get(member), a_round.start - self._max_age, a_round.start
             metrics = pages.get(member, {})
-            if last is not None and (not metrics or any(last.metrics.get(name) == series for name, series in metrics.items())):
+            if last is not None and (not metrics or not metrics.items().isdisjoint(last.metrics.items())):
                 if last.sampled >= oldest and metrics == last.metrics:
                     repeated.add(member)
                     sampled = last.sampled
@@ -231,6 +231,6 @@ def _read_metrics(storage: Storage, query: Query, tick: int) -> dict[str, _Metri
     for metric in {selector.metric for selector in query.selectors} - _NEVER_CACHED:
         for series in storage.named(metric):
             if sample := latest_sample(series, tick, _SETTINGS):
-                values = pages.setdefault(label(series.labels, "member"), {}).setdefault(metric, {})
+                values = pages.setdefault(label(series.labels, "member"), {})
                 values[series.labels] = None if math.isnan(sample[1]) else sample[1]
     return pages

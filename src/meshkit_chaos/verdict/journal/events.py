@@ -419,7 +419,7 @@ class WorkloadVerified(Event, frozen=True, kw_only=True, tag="workload.verified"
     """After the rollback, a load or workload was checked over the requests that it sent from ``start`` to ``end``.
 
     ``unsuccessful``: each kind of a workload's operations that had worked before and did not succeed then, with its last error.
-    For a load, it has the members without a successful request, if fewer members served it than in the baseline.
+    For a load, it has the members on which most requests failed, if fewer members served it than in the baseline.
     """
 
     workload: str

@@ -111,7 +111,7 @@ def _judge_load(record: Record, scenario: Scenario, check: ev.WorkloadVerified) 
     limits, failed = limits_after_rollback(record, scenario, name), sum(request.failed for request in requests)
     counts = f"{failed:,} of the last {format_count(len(requests), 'request')} failed"
     if meets_limits(requests, limits) and check.unsuccessful and failed:
-        silent = f"none succeeded on {format_list(check.unsuccessful)}, so fewer members serve it than in the baseline"
+        silent = f"most failed on {format_list(check.unsuccessful)}, so fewer members serve it than in the baseline"
         sentence = f"{name} had not recovered after the rollback: {counts}, and {silent}"
         return build(verdict="fail", sentence=sentence, hint=f"{describe_errors(requests)}; {_MORE_TIME_HINT}")
     if meets_limits(requests, limits):

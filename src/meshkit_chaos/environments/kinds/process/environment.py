@@ -496,7 +496,8 @@ class ProcessEnvironment:
         code = await self._processes.last_exit_code(member)
         if code == 0 and await self._processes.of_member(member):  # a launcher has handed over to its daemon
             return None
-        return MemberExit(code=code, output=self._log_tail(member))
+        output = log_tail(self._specs[member], self.secrets.redactor, offset=self._log_offsets.get(member, 0), is_start=False)
+        return MemberExit(code=code, output=output)
 
     def _log_tail(self, member: str) -> str:
         return log_tail(self._specs[member], self.secrets.redactor, offset=self._log_offsets.get(member, 0))

@@ -240,14 +240,14 @@ def log_size(spec: MemberSpec) -> int:
         return 0
 
 
-def log_tail(spec: MemberSpec, redactor: Redactor, *, offset: int = 0) -> str:
+def log_tail(spec: MemberSpec, redactor: Redactor, *, offset: int = 0, is_start: bool = True) -> str:
     """Return the end of a member's log after ``offset`` for an error message, with secrets redacted."""
     try:
         output = Path(spec.log).read_bytes()
     except OSError:
         return ""
     tail = output_tail(redactor.data(output[offset:] if offset <= len(output) else output))  # the log may have been truncated
-    return _describe_relative_argument(spec) + tail
+    return _describe_relative_argument(spec) + tail if is_start else tail
 
 
 def _describe_relative_argument(spec: MemberSpec) -> str:
