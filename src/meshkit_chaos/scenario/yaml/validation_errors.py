@@ -208,8 +208,8 @@ def _describe_error(error: Mapping[str, Any], *, model: type[StrictModel], sugge
         case "missing":
             return f"the key {_last_key(place)!r} is missing", _missing_key_hint(model, place)
         case "literal_error":
-            choices = str(context.get("expected", ""))
-            return _describe_invalid_choice(value, re.findall(r"'([^']*)'", choices) or [choices.lower()])
+            choices = re.findall(r"'([^']*)'|\b(True|False|\d+)\b", str(context.get("expected", "")))
+            return _describe_invalid_choice(value, (text or other.lower() for text, other in choices))
         case "union":
             keys = (
                 f" with {', '.join(describe_value(name) for name in list(value)[:5])}"
