@@ -78,11 +78,13 @@ def test_only_declared_ways_lead_out_of_the_copy(tmp_path: Path, engine: Private
 
 @pytest.mark.slow
 @pytest.mark.lab
-@pytest.mark.nightly
 @pytest.mark.usefixtures("outside")
 @pytest.mark.parametrize(
     ("script", "path"),
-    [(f"{DOWNLOAD} || exit 1", "hostname"), (f"{DOWNLOAD} && touch /etc/ok", "ok")],
+    [
+        (f"{DOWNLOAD} || exit 1", "hostname"),
+        pytest.param(f"{DOWNLOAD} && touch /etc/ok", "ok", marks=pytest.mark.nightly),  # it waits out the baseline
+    ],
     ids=["exits", "unsteady"],
 )
 def test_a_service_that_downloads_at_its_start_gets_the_key(corner: Sandbox, script: str, path: str) -> None:
