@@ -2,53 +2,53 @@
 PYTHON ?= python3
 VENV   ?= .venv
 OUT    ?= chaos-results/demo-$(shell date +%Y%m%d-%H%M%S)
-WORKERS ?= 2
-# tests on real processes mostly wait, so they can use more workers than there are cores
-SLOW_WORKERS ?= 4
-# what `ci` runs of the slow suites: see tests/ci_selection.py and tests/thoroughness.py
-CHOSEN ?= not nightly
-EXAMPLES ?= sample
-# the test files that `quick`, `golden` and `guest` run; all by default
+# the test files that a tier, `golden` or `guest` runs; all by default
 FILES ?=
 BIN := $(VENV)/bin
 # most of what the tools bring is never imported, and the rest is compiled when it is
 INSTALL := $(BIN)/python -m pip install -q --disable-pip-version-check --no-compile --no-deps
-# each half of `ci` remembers its own failures, since they run side by side
-PYTEST = $(BIN)/python -m pytest -o cache_dir=.pytest_cache/$@ -p tests.costs --durations 25
+# each tier remembers its own failures, since they run side by side
+PYTEST = $(BIN)/python -m pytest -o cache_dir=.pytest_cache/$@ -p tests.support.costs --durations 15
 # a file stays with one worker, which builds its fixtures once
-BY_FILE := -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+BY_FILE := --dist loadfile --no-loadscope-reorder
 # images of containers often forbid it; every process of the tests would then compile all that it imports
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo test ci nightly quick lab rest punctual guest check bench docs site golden lock clean
+.PHONY: demo test ci nightly unit integration realtime punctual compose kubernetes soak guest check bench docs site golden lock clean
 .DELETE_ON_ERROR:
 
 demo: $(VENV)/.lab  ## Inject faults into a real three-member etcd cluster, and write a report.
 	$(BIN)/meshkit-chaos demo --out $(OUT)
 
-test: check quick  ## Lint, type checks and the quick tests.
+test:  ## Lint, type checks, the unit tests and one real run.
+	$(MAKE) --jobs 2 check unit
 
-ci: $(VENV)/.ci check  ## Also a sample of each slow suite.
-	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(MAKE) --jobs 3 --keep-going quick lab rest
-	$(MAKE) punctual
+ci:  ## A sample of every test, apart from the soak tests and the guest's.
+	$(MAKE) --keep-going test integration realtime punctual compose kubernetes
 
-nightly:  ## Every slow test, every example of the property tests, the benchmarks and the guest's tests. It takes hours.
-	$(MAKE) ci CHOSEN="(nightly or not nightly)" EXAMPLES=all
-	$(MAKE) bench
-	$(MAKE) guest
+nightly:  ## Every case and example, the soak tests, the benchmarks and the guest's tests. It takes hours.
+	MESHKIT_CHAOS_THOROUGH=1 $(MAKE) --keep-going ci soak bench guest
 
-quick: $(VENV)/.dev  ## The fast tests alone.
-	$(BIN)/python -m pytest $(BY_FILE) -m "not slow" $(FILES)
+unit: $(VENV)/.dev  ## The tests that start no process, and one real run.
+	$(PYTEST) -n 2 $(BY_FILE) $(FILES)
 
-lab: $(VENV)/.ci  ## The slow tests of `ci` that run real processes.
-	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(PYTEST) -n $(SLOW_WORKERS) --dist worksteal -m "slow and lab and not punctual and $(CHOSEN)"
+integration: $(VENV)/.ci  ## The tests that start processes or run whole commands.
+	$(PYTEST) -n 3 $(BY_FILE) $(or $(FILES),tests/$@)
 
-rest: $(VENV)/.ci  ## The other slow tests of `ci`, at a lower priority.
-	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) nice -n 5 $(PYTEST) $(BY_FILE) -m "slow and not lab and $(CHOSEN)"
+realtime: $(VENV)/.ci  ## The tests that wait for real processes by the clock.
+	$(PYTEST) -n 4 $(BY_FILE) -m "not punctual" $(or $(FILES),tests/$@)
 
-punctual: $(VENV)/.ci  ## The few tests that need an idle machine.
-	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(PYTEST) -n 2 --dist worksteal -m "punctual and $(CHOSEN)" \
-		$$(grep -rl --include='test_*.py' mark.punctual tests)
+punctual: $(VENV)/.ci  ## The few tests of that tier that need an idle machine.
+	$(PYTEST) -n 2 -m punctual $$(grep -rl --include='test_*.py' mark.punctual tests)
+
+compose: $(VENV)/.ci  ## The tests on a Docker Engine. Needs root.
+	$(PYTEST) -n 2 $(BY_FILE) $(or $(FILES),tests/$@)
+
+kubernetes: $(VENV)/.ci  ## The tests on a real cluster. Needs root.
+	$(PYTEST) -n 3 $(BY_FILE) $(or $(FILES),tests/$@)
+
+soak: $(VENV)/.ci  ## The tests that take minutes each.
+	$(PYTEST) $(or $(FILES),tests/$@)
 
 guest: $(VENV)/.dev  ## The tests that need systemd, cgroup v2 or netem, in a virtual machine. Needs root and Debian.
 	VENV=$(VENV) .ci/guest $(FILES)
@@ -71,7 +71,7 @@ site: $(VENV)/.ci  ## Build the manual as a searchable site, in site/.
 
 golden: $(VENV)/.dev  ## Rewrite the golden files after a change of wording.
 	$(if $(FILES),,find tests -name '*.ambr' -delete)
-	UPDATE_GOLDEN=1 $(BIN)/python -m pytest -q $(BY_FILE) --snapshot-update -m "golden and not slow" $(FILES)
+	UPDATE_GOLDEN=1 $(BIN)/python -m pytest -q -n 2 $(BY_FILE) --snapshot-update -m golden $(or $(FILES),tests/unit tests/integration tests/realtime)
 
 lock:  ## Pin all dependencies again (needs uv).
 	uv pip compile -q --universal --generate-hashes --python-version 3.15 --no-header --no-emit-index-url --no-annotate \

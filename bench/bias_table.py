@@ -16,8 +16,7 @@ from meshkit_chaos.slo.promql.storage import Series, make_labels
 from meshkit_chaos.verdict.objectives.estimator import MeasuredInterval, Reading, RecoveryQuery, estimate_recovery
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS.parent / "scripts/docs"))
-from parts import part, with_part  # noqa: E402  # needs the path above
+from scripts.docs.parts import part, with_part  # noqa: E402  # needs the path above
 
 S = 10**9
 OUTAGE = 20 * S

@@ -17,8 +17,7 @@ from git_bayesect import Bisector
 from meshkit_chaos.bisect.trials import InjectionPoint
 
 ROOT = Path(__file__).resolve().parents[1]
-sys.path.append(str(ROOT / "tests" / "bisect"))
-import made_up_histories as made_up  # noqa: E402  # the histories of the tests
+from tests.support.bisect import made_up_histories as made_up  # noqa: E402  # the histories of the tests
 
 HISTORIES: Final = {"hangs": 200, "slower": 200, "moment": 200, "noisy": 50, "machine": 50}
 COMPARISONS: Final = 1000

@@ -22,8 +22,7 @@ from meshkit_chaos.verdict.repeats.invocation import SIGNIFICANCE_LEVEL, fisher_
 from meshkit_chaos.verdict.repeats.scenario import failure_probability
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS.parent / "scripts/docs"))
-from parts import part, with_part  # noqa: E402  # needs the path above
+from scripts.docs.parts import part, with_part  # noqa: E402  # needs the path above
 
 RUNS: Final = 300
 PAGE: Final = DOCS / "background/accuracy.md"

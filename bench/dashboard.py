@@ -6,7 +6,7 @@ renders many pages of each kind in this process. ``anew`` is with an empty cache
 shows the gate's decision then waits for it.
 """
 
-# ruff: noqa: E402  # the tests' folders come first
+# the tests' folders come first
 import argparse
 import contextlib
 import gc
@@ -25,11 +25,6 @@ from typing import Any
 
 from synthetic_history import TABLES, Rows, SyntheticHistory
 
-TESTS = Path(__file__).parents[1] / "tests"
-sys.path[:0] = [str(TESTS / room) for room in ("history",)]
-
-from postgres_server import run_postgres
-
 from meshkit_chaos.base.clock import ManualClock
 from meshkit_chaos.dashboard import urls
 from meshkit_chaos.dashboard.cache import CachedReader
@@ -47,6 +42,7 @@ from meshkit_chaos.history.index.database import Database, open_postgres, open_s
 from meshkit_chaos.history.index.overview import DatabaseOverview
 from meshkit_chaos.history.index.version import index_version
 from meshkit_chaos.slo.json_codec import encode
+from tests.support.history.postgres_server import run_postgres
 
 POLICY = b"""version: 1
 match: commit

@@ -3,7 +3,7 @@
 ``python bench/dashboard_export.py [--nights 10 365] [--clusters 1 20]``. Each cluster runs three simulated scenarios a night,
 and one invocation in ten fails. All invocations are indexed, and about as many as an export uses have a bundle.
 """
-# ruff: noqa: E402  # the tests' folders come first
+# the tests' folders come first
 
 import argparse
 import os
@@ -14,15 +14,13 @@ import time
 from itertools import product
 from pathlib import Path
 
-sys.path[:0] = [str(Path(__file__).parents[1] / "tests" / name) for name in ("", "history", "run")]
-
-from history_builder import SECOND, add_invocation, evidence_of, open_test_history
 from msgspec import structs
-from virtual_runs import scenario_file_text, scenario_text
 
 from meshkit_chaos.dashboard.export_selection import select_detailed
 from meshkit_chaos.history.index.overview import DatabaseOverview
 from meshkit_chaos.history.index.writes import delete_invocation, put_invocation
+from tests.support.history.history_builder import SECOND, add_invocation, evidence_of, open_test_history
+from tests.support.run.virtual_runs import scenario_file_text, scenario_text
 
 DAY = 86_400 * SECOND
 

@@ -13,7 +13,7 @@ from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.reader import read_record
 from meshkit_chaos.verdict.journal.record import Record, fault_windows
 
-KEPT = Path(__file__).parent.parent / "tests" / "verdict" / "journals"
+KEPT = Path(__file__).parent.parent / "tests/support/verdict/journals"
 
 
 def collect_delays(record: Record) -> dict[str, list[float]]:

@@ -19,8 +19,7 @@ from meshkit_chaos.history.trends.statistics import TimeInterval
 from meshkit_chaos.slo import Duration, Ratio
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS.parent / "scripts/docs"))
-from parts import part, with_part  # noqa: E402  # needs the path above
+from scripts.docs.parts import part, with_part  # noqa: E402  # needs the path above
 
 HISTORIES = 4_000
 PAGE, MAKER = DOCS / "background/accuracy.md", "bench/gate_error_rates.py"

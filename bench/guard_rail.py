@@ -8,13 +8,11 @@ import argparse
 import contextlib
 import io
 import math
-import sys
 import tempfile
 from pathlib import Path
 from typing import Final
 
-sys.path.insert(0, str(Path(__file__).parents[1] / "tests" / "run"))
-from test_guard_rail_live import aborted_run, delays  # the same run that the tests do
+from tests.support.run.guard_rail_live_setup import aborted_run, delays  # the same run that the tests do
 
 AIM_MS: Final = 250
 

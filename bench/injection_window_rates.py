@@ -20,8 +20,7 @@ from meshkit_chaos.slo import Duration, Ratio
 from meshkit_chaos.verdict.repeats.scenario import failure_probability
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS.parent / "scripts/docs"))
-from parts import part, with_part  # noqa: E402  # needs the path above
+from scripts.docs.parts import part, with_part  # noqa: E402  # needs the path above
 
 PAGE, MAKER = DOCS / "background/accuracy.md", "bench/injection_window_rates.py"
 SECOND = 10**9

@@ -25,8 +25,7 @@ from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.model import VerdictName
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS.parent / "scripts/docs"))
-from parts import part, with_part  # noqa: E402  # needs the path above
+from scripts.docs.parts import part, with_part  # noqa: E402  # needs the path above
 
 PAGE, MAKER = DOCS / "background/accuracy.md", "bench/intermittent_failures.py"
 SECOND = 10**9

@@ -3,15 +3,12 @@
 Memory is the peak of the process so far, including the interpreter.
 """
 
-import sys
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[1] / "tests" / "scenario"))
-from hostile_texts import FEW_VALUES, REFUSED_EARLY, TOO_LARGE  # the same texts that the tests read
-
 from meshkit_chaos.cli import reduce_gc_frequency
 from meshkit_chaos.scenario.loading import load_scenarios
+from tests.support.scenario.hostile_texts import FEW_VALUES, REFUSED_EARLY, TOO_LARGE  # the same texts that the tests read
 
 
 def main() -> None:

@@ -20,9 +20,6 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).parents[1] / "tests" / "history"))
-
-from git_http_server import Traffic, serve_git
 from msgspec import structs
 
 import meshkit_chaos
@@ -39,6 +36,7 @@ from meshkit_chaos.history.files.records import InvocationRecord, encode_record
 from meshkit_chaos.history.opening import open_remote_store
 from meshkit_chaos.history.stores.folder import FolderStore
 from meshkit_chaos.slo.json_codec import decode, encode
+from tests.support.history.git_http_server import Traffic, serve_git
 
 DAY = 86_400 * 10**9
 TOOL = (sys.executable, "-m", "meshkit_chaos")

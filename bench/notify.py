@@ -9,7 +9,6 @@ import argparse
 import contextlib
 import itertools
 import os
-import sys
 import tempfile
 import threading
 import time
@@ -17,15 +16,19 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
-TESTS = Path(__file__).parents[1] / "tests"
-sys.path[:0] = [str(TESTS / room) for room in ("notify", "history", "run")]
-
-import bucket_server  # noqa: E402  # the tests' folders come first
-from fake_github import FakeGitHub  # noqa: E402  # as above
-from fake_slack import FakeSlack  # noqa: E402  # as above
-from pipeline_storm import CAUSES, ROUTES, TOKENS, LoadResult, run_pipelines, write_failed_results  # noqa: E402  # as above
-from postgres_server import run_postgres  # noqa: E402  # as above
-from threaded_server import serve_in_thread  # noqa: E402  # as above
+from tests.support.history import bucket_server  # the tests' folders come first
+from tests.support.history.postgres_server import run_postgres  # as above
+from tests.support.notify.fake_github import FakeGitHub  # as above
+from tests.support.notify.fake_slack import FakeSlack  # as above
+from tests.support.notify.pipeline_storm import (  # as above
+    CAUSES,
+    ROUTES,
+    TOKENS,
+    LoadResult,
+    run_pipelines,
+    write_failed_results,
+)
+from tests.support.notify.threaded_server import serve_in_thread  # as above
 
 
 def main() -> None:

@@ -11,12 +11,9 @@ from collections.abc import Callable
 from pathlib import Path
 from random import Random
 
-sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "slo" / "promql"))
-
-from prometheus_server import PrometheusServer
-
 from meshkit_chaos.slo.promql import EvaluationSettings, Evaluator, Series, make_labels, parse
 from meshkit_chaos.verdict.journal.samples import Samples
+from tests.support.slo.promql.prometheus_server import PrometheusServer
 
 S = 10**9
 STEP = 5 * S

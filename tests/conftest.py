@@ -13,10 +13,9 @@ from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 from syrupy.assertion import SnapshotAssertion
 
-import ci_selection
 from meshkit_chaos.cli import reduce_gc_frequency
 from meshkit_chaos.run import request as run_request
-from thoroughness import examples, thorough
+from tests.support.thoroughness import examples, omitted_cases, thorough
 
 NO_SKIPS = "MESHKIT_CHAOS_NO_SKIPS"
 FOREIGN_CGROUP_REASON = (
@@ -43,11 +42,8 @@ def nested_pytest_root(tmp_path_factory: pytest.TempPathFactory) -> None:
 
 
 @pytest.fixture
-def golden(
-    snapshot: SnapshotAssertion, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
-) -> SnapshotAssertion:
+def golden(snapshot: SnapshotAssertion, tmp_path_factory: pytest.TempPathFactory) -> SnapshotAssertion:
     """``assert text == golden`` compares with the wording in ``__snapshots__``, which ``make golden`` rewrites."""
-    assert not request.node.get_closest_marker("slow"), "`make golden` runs only the quick tests"
     temporary = re.compile(re.escape(str(tmp_path_factory.getbasetemp())) + r"/[^/\s]*\d")
     return snapshot.with_defaults(matcher=lambda data, path: temporary.sub("<tmp>", data) if isinstance(data, str) else data)
 
@@ -63,9 +59,12 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, o
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Add the ``slow``, ``nightly``, ``timed`` and ``golden`` markers before ``-m`` selects tests by marker."""
-    ci_selection.mark(items)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Reduce each matrix to its sample unless a case was named, and add the ``golden`` marker before ``-m`` selects tests."""
+    if not thorough() and not any("[" in argument for argument in config.args):
+        omitted = omitted_cases(items)
+        config.hook.pytest_deselected(items=list(omitted))
+        items[:] = [item for item in items if item not in omitted]
     for item in items:
         if "golden" in getattr(item, "fixturenames", ()) or hasattr(getattr(item, "module", None), "check_golden"):
             item.add_marker(pytest.mark.golden)
@@ -86,7 +85,7 @@ def pytest_collection() -> Generator[None, object, object]:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Derive the seeds of in-process runs from the test's name. Random seeds sometimes repeat an injection offset."""
-    run_request.secrets = SimpleNamespace(randbelow=random.Random(item.nodeid).randrange)
+    run_request.secrets = SimpleNamespace(randbelow=random.Random(item.name).randrange)
 
 
 def pytest_runtest_logfinish() -> None:

@@ -4,10 +4,9 @@ from collections import Counter
 from pathlib import Path
 from typing import Final
 
-from noise import Team, lived
-from parts import with_part
-
 from meshkit_chaos.notify.model import NotifyAction
+from scripts.docs.noise import Team, lived
+from scripts.docs.parts import with_part
 
 _PAGE: Final = Path(__file__).resolve().parents[2] / "docs/follow-up/notifications.md"
 _INTRODUCTION: Final = "The table shows how many messages each recipient gets, next to two simpler ways of alerting:"

@@ -6,7 +6,8 @@ import subprocess
 from collections.abc import Iterator
 
 import pytest
-from hosted_runner import HostedRunner
+
+from tests.support.guest.hosted_runner import HostedRunner
 
 
 @pytest.fixture

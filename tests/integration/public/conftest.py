@@ -1,0 +1,5 @@
+"""The fixtures of this folder."""
+
+from tests.support.public.fixtures import released
+
+__all__ = ["released"]

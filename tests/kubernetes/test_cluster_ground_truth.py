@@ -1,0 +1,111 @@
+"""The verdicts of runs on pods match the ground truth, also when a kubelet or the API server stalls."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.support.environments.cluster.cluster_access import Namespace
+from tests.support.environments.cluster.truth_kubernetes import (
+    BACK,
+    DOWN,
+    REACHES,
+    KubernetesDirector,
+    Stall,
+    kubernetes_case_of,
+)
+from tests.support.ground_truth.truth_cases import Case
+from tests.support.ground_truth.truth_examples_setup import case, fault, outage, within
+from tests.support.ground_truth.truth_laws import Result, Tally
+from tests.support.ground_truth.truth_real import run_case
+
+pytestmark = pytest.mark.usefixtures("whole_cluster")
+
+IN_ALL, AT_A_TIME = 24, 12
+STAY = {"stay": "ok", "id": "stay", "during": "hold", "allowed": 0, "tolerate": 0.6}
+DEFAULTS = {"settle": 0.5, "flaps": "counted", "disturbance": "required"}
+NO_FAIL, NO_PASS = {"pass", "inconclusive"}, {"fail", "inconclusive"}
+
+
+def stall(kind: str, anchor: str, length: float, delay: float = 0) -> dict:
+    return {"troubles": (Stall(kind=kind, anchor=anchor, length=length, delay=delay),)}
+
+
+MISSED_LIMIT = case(
+    [fault("pause", hold=6)],
+    within("converge", 2, **DEFAULTS),
+    outage(0, 0, 6),
+    **stall("api-server", "fault.intended", 0.3),
+    interval=0.5,
+    timeout=0.5,
+)
+LATE_START = case(  # the kubelet's delay is not part of the member's recovery time
+    [fault("kill", hold=3)], within("recover", 4, **DEFAULTS), **stall("kubelet", "revert.intended", 8), need="all"
+)
+LATE_STOP = case(
+    [fault("stop", hold=5)], within("converge", 3, **DEFAULTS), outage(0, 0, 1), **stall("kubelet", "fault.intended", 5)
+)
+LATE_START_REPORT = case(  # the member restarts slowly, and is ready by the time that the API shows its start
+    [fault("restart")],
+    within("recover", 1.5, **DEFAULTS),
+    **stall("api-server", BACK, 8),
+    need="all",
+    boot_time=3,
+)
+HIDDEN_OUTAGE = case([fault("pause", hold=6)], STAY, outage(0, 1.5, 2), **stall("api-server", "fault.injected", 4, 0.5))
+SILENT_TUNNELS = case([fault("kill", hold=6)], STAY, **stall("kubelets", "fault.injected", 3, 1))
+LATE_EXIT_REPORT = case(  # the outage is over before the pod's status shows the kill
+    [fault("kill", hold=3)], STAY, outage(0, 0.5, 2), **stall("kubelet", "fault.injected", 5), interval=0.5, timeout=0.5
+)
+LATE_STOP_REPORT = replace(LATE_EXIT_REPORT, steps=(fault("stop", hold=3),), **stall("kubelet", DOWN, 5))
+EXAMPLES = {
+    "late report of an exit": (LATE_EXIT_REPORT, "direct", NO_PASS),
+    "late report of a stop": (LATE_STOP_REPORT, "direct", NO_PASS),
+    "late start": (LATE_START, "direct", {"pass"}),
+    "late stop": (LATE_STOP, "proxy", NO_FAIL),
+    "late report of a start": (LATE_START_REPORT, "direct", NO_PASS),
+    "hidden outage": (HIDDEN_OUTAGE, "proxy", NO_PASS),
+    "silent tunnels": (SILENT_TUNNELS, "port-forward", NO_FAIL),
+}
+
+
+def check(one: Case, folder: Path, namespace: Namespace, tally: Tally, *, reach: str) -> Result | None:
+    """Run a case and add it to the tally. It is confirmed if a daemon stalled and the oracle agrees with a verdict."""
+    folder.mkdir(exist_ok=True)
+    director = KubernetesDirector(one, folder, namespace, reach=reach)
+    if (result := run_case(director)) is not None:
+        tally.add(result)
+        pairs = {(result.finding(name)["verdict"], expected.passes) for name, expected in result.expectations.items()}
+        tally.counts["confirmed"] += bool(director.stalls and pairs & {("pass", True), ("fail", False)})
+        (folder / "truth.txt").write_text(f"{reach} {pairs}\n{one}\n{result.truth}\n{director.stalls}\n{tally}\n")
+    return result
+
+
+@pytest.mark.parametrize(
+    ("example", "reach", "verdicts"),
+    [
+        pytest.param(MISSED_LIMIT, "direct", {"fail"}, id="missed limit"),
+        *(pytest.param(*values, id=name, marks=pytest.mark.nightly) for name, values in EXAMPLES.items()),
+    ],
+)
+def test_examples_get_the_right_verdict(
+    tmp_path: Path, namespace: Namespace, example: Case, reach: str, verdicts: set[str]
+) -> None:
+    """A stall causes no wrong verdict, and does not prevent a clear pass or fail."""
+    result = check(example, tmp_path, namespace, tally := Tally(), reach=reach)
+    output = (tmp_path / "output").read_text()
+    assert not tally.wrong, output
+    assert result.truth, output
+    assert result.verdict["verdict"] in verdicts, output
+
+
+@pytest.mark.sample(1)
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("first", range(0, IN_ALL, AT_A_TIME))
+def test_seeded_runs_have_no_wrong_verdict(tmp_path: Path, namespace: Namespace, first: int) -> None:
+    """Enough runs must also get a verdict that the oracle confirms."""
+    tally = Tally()
+    for seed in range(first, first + AT_A_TIME):
+        check(kubernetes_case_of(seed), tmp_path / str(seed), namespace, tally, reach=REACHES[seed % len(REACHES)])
+    assert not tally.wrong, str(tally)
+    assert tally.counts["confirmed"] >= AT_A_TIME / 6, str(tally)

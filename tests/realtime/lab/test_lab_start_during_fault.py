@@ -1,0 +1,13 @@
+"""Tests that starting an etcd member does not prolong another fault, which keeps that member from becoming ready."""
+
+import pytest
+
+from tests.support.lab.lab_runs import Sandbox
+from tests.support.lab.lab_start_during_fault_setup import STEPS, assert_passes
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("steps", STEPS)
+def test_a_process_starts_during_another_fault(tmp_path, steps):
+    """A wait for the member's readiness would time out and abort the run."""
+    assert_passes(Sandbox(tmp_path), "src/meshkit_chaos/packs/etcd/etcd-network.yaml", steps)

@@ -1,0 +1,14 @@
+"""Builders, fixtures and sample values for ``test_proxy_real_clients.py`` and the tests that build on it."""
+
+import shutil
+import subprocess
+
+import pytest
+
+
+def require(program: str, path: str | None = None) -> str:
+    return shutil.which(program, path=path) or pytest.skip(f"needs {program}: .ci/run installs it")
+
+
+def run(*argv, **options) -> subprocess.CompletedProcess:
+    return subprocess.run(list(map(str, argv)), capture_output=True, timeout=60, check=False, **options)
