@@ -4,6 +4,8 @@ VENV   ?= .venv
 OUT    ?= chaos-results/demo-$(shell date +%Y%m%d-%H%M%S)
 # the test files that a tier, `golden` or `guest` runs; all by default
 FILES ?=
+# the parts of `nightly`
+TIERS ?= ci soak bench guest
 BIN := $(VENV)/bin
 # most of what the tools bring is never imported, and the rest is compiled when it is
 INSTALL := $(BIN)/python -m pip install -q --disable-pip-version-check --no-compile --no-deps
@@ -27,7 +29,7 @@ ci:  ## A sample of every test, apart from the soak tests and the guest's.
 	$(MAKE) --keep-going test integration realtime punctual compose kubernetes
 
 nightly:  ## Every case and example, the soak tests, the benchmarks and the guest's tests. It takes hours.
-	MESHKIT_CHAOS_THOROUGH=1 $(MAKE) --keep-going ci soak bench guest
+	MESHKIT_CHAOS_THOROUGH=1 $(MAKE) --keep-going $(TIERS)
 
 unit: $(VENV)/.dev  ## The tests that start no process, and one real run.
 	$(PYTEST) -n 2 $(BY_FILE) $(FILES)

@@ -29,7 +29,7 @@ machine_cpu_seconds() { # since boot
 print_times() {
   local log busy=$(($(machine_cpu_seconds) - busy_before))
   echo "=== where the time went ==="
-  for log in "$step_logs"/*.log; do # the tables of tests/costs.py
+  for log in "$step_logs"/*.log; do # the tables of tests/support/costs.py
     sed -n "/^=* costs =*$/,/^=/ s/^ /[$(basename "$log" .log)] /p" "$log"
   done
   echo "   start     wall        CPU"

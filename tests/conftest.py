@@ -5,6 +5,7 @@ import gc
 import os
 import random
 import re
+import sys
 from collections.abc import Generator
 from types import SimpleNamespace
 
@@ -23,6 +24,7 @@ FOREIGN_CGROUP_REASON = (
 )
 # Tests of real systems load the machine for each other, but still expect verdicts.
 os.environ["MESHKIT_CHAOS_MACHINE"] = "ignored"
+os.environ["PATH"] = f"{sys.prefix}/programs/bin:{os.environ['PATH']}"  # the programs of .ci/install
 for marker in ("CI", "GITHUB_RUN_ID"):  # a run in a CI job may have uncommitted settings; a test that needs one sets these
     os.environ.pop(marker, None)
 

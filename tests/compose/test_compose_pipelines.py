@@ -24,7 +24,7 @@ def test_generated_pipeline_runs_unedited(tmp_path: Path, engine: PrivateEngine,
     """The generated pipeline passes on a CI runner that has only Docker and this tool."""
     programs = Path(sys.executable).parent
     if not (programs / "act").is_file():
-        pytest.skip("needs act: .ci/programs .venv")
+        pytest.skip("needs act: .ci/install")
 
     def fill(repository: Path) -> None:
         write_project(repository, TWO_MEMBER_MESH)

@@ -1,4 +1,4 @@
-"""A pytest plugin (``-p tests.costs``) that reports test time by directory and for the most expensive files.
+"""A pytest plugin (``-p tests.support.costs``) that reports test time by directory and for the most expensive files.
 
 CPU time covers the worker and every process that was waited for. It excludes containers and orphans, such as the members of a
 killed runner.
@@ -47,7 +47,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     whole, folders, files = Cost(), defaultdict(Cost), defaultdict(Cost)
     for report in (one for alike in terminalreporter.stats.values() for one in alike if hasattr(one, "processor")):
         file = report.fspath.removeprefix("tests/")
-        for cost in (whole, folders[file.partition("/")[0] + "/"], files[file]):
+        for cost in (whole, folders["/".join(file.split("/")[:-1][:2]) + "/"], files[file]):
             cost.tests += report.when == "setup"
             cost.clock += report.duration
             cost.processor += report.processor

@@ -94,7 +94,7 @@ def run_until_decided(corner: Sandbox, case: Case, *more: str) -> str:
     """Run the case, retrying if it is undecided, and return the last verdict. Each run must clean up completely."""
     for program in PROGRAMS[case.example]:
         if shutil.which(program, path="/usr/sbin:/usr/bin:/usr/local/bin") is None:
-            pytest.skip(f"needs {program}: .ci/run installs it")
+            pytest.skip(f"needs {program}: .ci/install")
     folder, verdict = EXAMPLES / case.example, "inconclusive"
     corner.extra["MESHKIT_CHAOS_ALLOW_COMMANDS"] = "1"  # the examples have custom actions
     for attempt in range(_ATTEMPTS):

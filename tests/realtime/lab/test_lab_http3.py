@@ -58,7 +58,7 @@ def require_http3_tools(caddy: str | None) -> str:
     """Return the path of Caddy, or skip the test if Caddy or a client library is missing."""
     missing = [name for name in ("aioquic", "h2") if importlib.util.find_spec(name) is None] + ([] if caddy else ["caddy"])
     if missing or caddy is None:
-        pytest.skip(f"needs {', '.join(missing)}: make .venv/.ci && .ci/programs .venv")
+        pytest.skip(f"needs {', '.join(missing)}: .ci/install")
     return caddy
 
 

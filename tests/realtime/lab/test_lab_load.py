@@ -22,7 +22,7 @@ _WITHIN_S = 300.0
 def example(corner: Sandbox) -> Path:
     """A copy of the example's YAML files and sources in the sandbox."""
     if shutil.which("cargo") is None:
-        pytest.skip("needs cargo: .ci/run installs it")
+        pytest.skip("needs cargo: .ci/install")
     folder = corner.folder / "example"
     shutil.copytree(EXAMPLE, folder, ignore=shutil.ignore_patterns("target"))
     return folder

@@ -45,7 +45,7 @@ def run_s3_server(folder: Path) -> Iterator[str]:
     """Run the server and yield its S3 endpoint URL. Skip the test if SeaweedFS is not installed."""
     program = find_weed_binary()
     if program is None:
-        pytest.skip("needs SeaweedFS: .ci/programs .venv")
+        pytest.skip("needs SeaweedFS: .ci/install")
     s3, master, volume, filer, metrics = free_ports(5)
     (folder / "data").mkdir(parents=True)
     identity = {"name": "jo", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin"]}

@@ -20,7 +20,7 @@ from tests.support.notify.threaded_server import serve_in_thread
 
 pytestmark = [
     pytest.mark.timeout(900),
-    pytest.mark.skipif(not shutil.which("gitlab-ci-local"), reason="needs gitlab-ci-local and rsync: see .ci/run"),
+    pytest.mark.skipif(not shutil.which("gitlab-ci-local"), reason="needs gitlab-ci-local and rsync: .ci/install"),
 ]
 
 

@@ -159,7 +159,7 @@ def test_nightly_run_of_two_clusters_on_azure(tmp_path: Path) -> None:
 def test_nightly_run_of_two_clusters_on_github(tmp_path: Path) -> None:
     """The history and gate jobs get no secrets. `act` has no environment secrets, so both clusters share a kubeconfig here."""
     if not (Path(sys.executable).parent / "act").is_file():
-        pytest.skip("needs act: .ci/programs .venv")
+        pytest.skip("needs act: .ci/install")
     forge = make_matrix_repository(tmp_path, "github")
     night = forge.act("schedule", "chaos-nightly", "--secret=KUBECONFIG=way-in")
     assert (night.code, night.jobs["report"]) == (0, "success"), night.said

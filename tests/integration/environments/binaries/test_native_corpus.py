@@ -29,7 +29,7 @@ def require_tool(name: str) -> str:
     """Return the path of a program in this virtual environment or on the machine, or skip the test."""
     found = shutil.which(name, path=str(Path(sys.executable).parent)) or shutil.which(name)
     if found is None:
-        pytest.skip(f"needs {name}: .ci/run installs it")
+        pytest.skip(f"needs {name}: .ci/install")
     return found
 
 

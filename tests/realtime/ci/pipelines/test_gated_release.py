@@ -53,7 +53,7 @@ def servers():
 def forge(tmp_path, monkeypatch, servers):
     """An empty repository, which jobs can reach only over HTTP and with their token."""
     if not (Path(sys.executable).parent / "act").is_file():
-        pytest.skip("needs act: .ci/programs .venv")
+        pytest.skip("needs act: .ci/install")
     made = ActRepository(tmp_path, fill=Path.mkdir)
     made.environment["STANDIN_ORIGIN"] = f"{servers.enter_context(serve_git(tmp_path, token=TOKEN))}/repository/.git"
     made.environment["GITHUB_REPOSITORY"] = "acme/mesh"

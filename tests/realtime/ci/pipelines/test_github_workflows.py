@@ -23,7 +23,7 @@ LAB = "src/meshkit_chaos/demo/etcd-lab.yaml"
 def forge(tmp_path: Path, etcd: None) -> Iterator[ActRepository]:
     """A repository with a copy of this project. The test fails if its jobs leave temporary files behind."""
     if not (Path(sys.executable).parent / "act").is_file():
-        pytest.skip("needs act: .ci/programs .venv")
+        pytest.skip("needs act: .ci/install")
     made = ActRepository(tmp_path)
     issues = FakeGitHub(token="stand-in", repository="acme/mesh")
     with serve_in_thread(issues) as address:

@@ -117,7 +117,7 @@ def nights(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Notifyin
         monkeypatch.setenv(f"GIT_{who}_NAME", "chaos")
         monkeypatch.setenv(f"GIT_{who}_EMAIL", "chaos@example.org")
     if not (Path(sys.executable).parent / "act").is_file():
-        pytest.skip("needs act: .ci/programs .venv")
+        pytest.skip("needs act: .ci/install")
     forge = ActRepository(tmp_path)
     monkeypatch.chdir(forge.repository)
     github = FakeGitHub(token=GITHUB_TOKEN, repository="acme/mesh")

@@ -72,7 +72,7 @@ def run_pipeline(folder: Path, source: str) -> tuple[int, str, Path]:
     """Commit a project and run its workflow with ``act``. Return the exit code, the output and the results directory."""
     act = shutil.which("act", path=str(BIN))
     if act is None or shutil.which("rustc") is None:
-        pytest.skip(f"needs {'act: .ci/programs .venv' if act is None else 'rustc: .ci/run installs it'}")
+        pytest.skip(f"needs {'act: .ci/install' if act is None else 'rustc: .ci/install'}")
     project, out = folder / "project", folder / "out"
     (project / ".github" / "workflows").mkdir(parents=True)
     text = WORKFLOW.replace("BIN", str(BIN)).replace("OUT", str(out))

@@ -34,7 +34,7 @@ def run_linter(name: str, files: dict[str, str], folder: Path) -> subprocess.Com
     program, words, place = CHECKERS[name]
     path = Path(sys.executable).parent / program
     if not path.is_file():
-        pytest.skip(f"needs {program}: make .venv/.ci && .ci/programs .venv")
+        pytest.skip(f"needs {program}: .ci/install")
     written = []
     for file in sorted(file for file in files if file.startswith(place) or file.endswith(f"/{place}")):
         (folder / file).parent.mkdir(parents=True, exist_ok=True)

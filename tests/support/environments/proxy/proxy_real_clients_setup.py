@@ -7,7 +7,7 @@ import pytest
 
 
 def require(program: str, path: str | None = None) -> str:
-    return shutil.which(program, path=path) or pytest.skip(f"needs {program}: .ci/run installs it")
+    return shutil.which(program, path=path) or pytest.skip(f"needs {program}: .ci/install")
 
 
 def run(*argv, **options) -> subprocess.CompletedProcess:
