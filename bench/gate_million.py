@@ -11,7 +11,7 @@ from pathlib import Path
 
 from history_million import SCENARIOS, START, fill
 
-from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.overrides.model import Overrides
 from meshkit_chaos.gate.policy.loader import load_policy

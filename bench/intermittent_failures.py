@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.gate.decision.evaluate import evaluate_gate
 from meshkit_chaos.gate.decision.recent_failures import REQUIRED_PASSES
+from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.overrides.model import Overrides
 from meshkit_chaos.gate.policy.loader import load_policy

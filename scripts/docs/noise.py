@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.overrides.model import Overrides
 from meshkit_chaos.gate.policy.loader import load_policy, parse_overrides

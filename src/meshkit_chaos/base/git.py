@@ -90,7 +90,7 @@ def directory_in_repository(folder: Path) -> str:
 @contextmanager
 def cached_git_queries() -> Iterator[None]:
     """Make ``run_git`` run each distinct command once. The block must change neither a repository nor the working directory."""
-    token = _answers.set({})
+    token = _answers.set(_answers.get({}))
     try:
         yield
     finally:

@@ -22,7 +22,7 @@ from meshkit_chaos.dashboard.downloads import Download
 from meshkit_chaos.dashboard.live_runs import RunInProgress
 from meshkit_chaos.dashboard.nights import NightColumn, build_night_columns
 from meshkit_chaos.dashboard.rendering import render_template
-from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.log.audit import LogEntry, VerifiedLog, verify_log
 from meshkit_chaos.gate.log.stored import merge_stored_decisions

@@ -1,4 +1,4 @@
 """Decides whether a build may be released.
 
-Start with ``check``, which reads the inputs, and ``decision.evaluate``, which applies the rules.
+Start with ``check``, which reads the inputs, and ``evaluation``, which gathers the evidence and applies the rules.
 """

@@ -6,7 +6,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.base.formatting import format_count
-from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.branches import find_default_ref
 from meshkit_chaos.gate.evidence.sources import Sources, open_sources
 from meshkit_chaos.gate.model import BLOCKED, Decision
@@ -64,7 +64,7 @@ def run_backtest(reader: HistoryReader, policy: Policy, *, since: int | None, hi
     With the ``history`` behind the reader, git is used too. A build then counts as blocked only if it is blocked both with its
     own scenarios and with today's, because the default branch has scenarios that did not exist then.
     """
-    refs = dict.fromkeys((None, find_default_ref(policy)))
+    refs = dict.fromkeys((None, find_default_ref(policy) if history else None))
     replayed, unknown = [], 0
     for pipeline in reversed(_group_into_pipelines(reader, policy, reader.invocations(since=since))):
         last = pipeline.last

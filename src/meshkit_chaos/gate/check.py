@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -15,10 +16,10 @@ from meshkit_chaos.base.logs import logger
 from meshkit_chaos.base.redaction.credentials import without_password
 from meshkit_chaos.environments.binaries.directories import combine_digests, hash_content, list_build
 from meshkit_chaos.gate.backtest import pass_window
-from meshkit_chaos.gate.decision.advice import with_releasable_commit
-from meshkit_chaos.gate.decision.damage import HistoryCheck
-from meshkit_chaos.gate.decision.evaluate import close_decision, evaluate_gate
-from meshkit_chaos.gate.evidence.commits import full_hash
+from meshkit_chaos.gate.decision.evaluate import close_decision
+from meshkit_chaos.gate.evaluation import evaluate_gate
+from meshkit_chaos.gate.evidence.commits import differs_only_in, full_hash
+from meshkit_chaos.gate.evidence.damage import HistoryCheck
 from meshkit_chaos.gate.evidence.sources import open_sources
 from meshkit_chaos.gate.log.audit import GateLog, VerifiedLog, verify_log
 from meshkit_chaos.gate.log.stored import store_decision, stored_overrides
@@ -43,6 +44,8 @@ lazy from meshkit_chaos.history.store import History
 
 _RECENT_INVOCATIONS: Final = 50
 """How many of another project's newest invocations have their commits looked up in this repository."""
+_MAX_CANDIDATES: Final = 5
+"""How many of the newest overrides are searched for another commit to release."""
 
 
 def reject_renamed_repository(location: str, *, artifacts: str | None) -> None:
@@ -162,7 +165,7 @@ class Gate(Struct, frozen=True, kw_only=True):
         sources = open_sources(history, reader, policy, subject, now=now, ref=self.policy_ref)
         decision = evaluate_gate(sources, overrides, checked=checked)
         decision = files.apply(
-            with_releasable_commit(decision, subject, overrides, self.overrides or Path(OVERRIDES), decide_for), sources
+            _with_releasable_commit(decision, subject, overrides, self.overrides or Path(OVERRIDES), decide_for), sources
         )
         if log.problems:
             sentence = f"the gate log was altered, so no decision can be added to it: {log.problems[0]}"
@@ -187,6 +190,26 @@ class Gate(Struct, frozen=True, kw_only=True):
         return with_review_status(overrides, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
 
 
+def _with_releasable_commit(
+    decision: Decision, subject: Subject, overrides: Overrides, file: Path, decide: Callable[[Subject], Decision]
+) -> Decision:
+    """Advise releasing another commit if the gate is closed for this build, but open for that commit.
+
+    The two commits must differ only in the overrides ``file``, as they do after an override was merged.
+    """
+    if decision.open or not subject.given_commit:
+        return decision
+    current = (entry for entry in reversed(overrides.entries) if entry.expires > decision.at)
+    for commit in list(dict.fromkeys(entry.subject.get("commit", "") for entry in current))[:_MAX_CANDIDATES]:
+        other = structs.replace(subject, pairs=subject.pairs | {"commit": commit})
+        if differs_only_in(file, commit, subject.commit) and (releasable := decide(other)).open:
+            remedy = f"release commit {commit} instead: the gate is open for it, and it differs only in {file}"
+            items = (structs.replace(one, remedy=remedy, commands=()) if one.blocks else one for one in decision.items)
+            return structs.replace(decision, items=tuple(items), committed=releasable.committed)
+    return decision
+
+
+@cached_git_queries()
 def check_release(
     gate: Gate, policy: Policy, subject: Subject, *, history: str, artifacts: str | None, remote: str = "", tested: bool = False
 ) -> Decision:

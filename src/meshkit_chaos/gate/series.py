@@ -4,9 +4,9 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
-from meshkit_chaos.gate.decision.cases import gather_cases
 from meshkit_chaos.gate.decision.recent_failures import REQUIRED_PASSES, RecentFailures
 from meshkit_chaos.gate.decision.waivers import find_waivers
+from meshkit_chaos.gate.evidence.gathering import gather_evidence
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.policy.required import Place
 
@@ -35,10 +35,9 @@ def find_open_series(sources: Sources) -> list[OpenSeries]:
             window=one.window,
             first_offset=one.first_offset,
         )
-        for requirement, cases in gather_cases(sources)
-        for case in cases
+        for case in gather_evidence(sources)[1]
         # No number of passes clears the build's own failure.
-        if requirement.mode == "blocking" and not any(one.is_failure for one in case.results)
+        if case.requirement.mode == "blocking" and not any(one.is_failure for one in case.results)
         for one in RecentFailures(case, find_waivers(case, ())).series
     )
     return sorted(found, key=lambda one: one.runs, reverse=True)

@@ -26,7 +26,7 @@ environments/binaries/ environments/network/isolated/links.py environments/netwo
 environments/network/isolated/netem_settings.py environments/network/isolated/packets.py
 environments/sampling/guard_rails.py environments/sampling/scrape/parser.py environments/sampling/servers/buffers.py
 environments/sampling/servers/matrix.py environments/sampling/servers/rounds.py faults/ gate/model.py gate/subject.py
-gate/decision/strictness.py gate/output/ gate/overrides/model.py gate/overrides/validation.py gate/policy/ gate/regression/
+gate/decision/ gate/output/ gate/overrides/model.py gate/overrides/validation.py gate/policy/ gate/regression/
 gate/selftest/ history/in_memory.py history/model.py history/trends/ history/views/cells.py notify/ plan/ report/
 run/builds/commit_range.py run/engine/state_machine.py run/engine/unexpected_exits.py run/scenario_tests/output.py
 run/searches/reductions.py run/searches/shrink_algorithm.py scenario/ slo/ verdict/
@@ -38,8 +38,8 @@ bisect/untested_changes.py ci/pipelines/checks/policy.py ci/pipelines/checks/pro
 ci/pipelines/checks/repository.py dashboard/cache.py dashboard/export.py dashboard/live_runs.py dashboard/live_sources.py
 dashboard/server/startup.py environments/binaries/build.py environments/binaries/directories.py
 environments/binaries/installed.py environments/binaries/verification.py environments/binaries/verified_copy.py
-environments/binaries/version_overrides.py gate/policy/environments.py gate/policy/fault_coverage.py
-gate/policy/known_failures.py gate/policy/required.py gate/regression/check.py notify/operations.py notify/triggers.py
+environments/binaries/version_overrides.py gate/policy/environments.py
+notify/operations.py notify/triggers.py
 notify/channels/context.py notify/channels/http.py notify/channels/protocol.py notify/channels/send_only.py
 notify/channels/transport.py notify/channels/alertmanager/sender.py notify/channels/github/issue_tracker.py
 notify/channels/jira/issue_tracker.py notify/channels/mail/sender.py notify/channels/mail/smtp.py

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.records import Records
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.model import Decision

@@ -37,7 +37,7 @@ from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.environments.kinds.simulated.scripted import simulated_description
 from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.log.audit import GateLog
 from meshkit_chaos.gate.model import Decision

@@ -16,7 +16,8 @@ from meshkit_chaos.ci.jobs.given_build import plan_given_build
 from meshkit_chaos.ci.jobs.run import RunJobOptions, Target, list_targets, select_tags, with_trigger
 from meshkit_chaos.ci.jobs.trusted import TrustedJob
 from meshkit_chaos.environments.tested_files.checkout import Checkout
-from meshkit_chaos.gate.evidence.announcements import Announcement, PlannedRuns, store_announcement
+from meshkit_chaos.gate.decision.evidence import Announcement, PlannedRuns
+from meshkit_chaos.gate.evidence.announcements import store_announcement
 from meshkit_chaos.gate.policy.required import Place
 from meshkit_chaos.gate.retest import open_required_tests
 from meshkit_chaos.scenario.project.lookup import find_project

@@ -40,6 +40,10 @@ class Checkout:
         rows = (row.partition("\t") for row in self._lines("ls-tree", "-rz", commit))
         return {path: facts.split()[2] for facts, _, path in rows}
 
+    def list_changes(self, old: str, new: str) -> list[str]:
+        """Return the files that differ between two commits or trees."""
+        return self._lines("diff", "--name-only", "--no-renames", "-z", old, new)
+
     def list_edits(self, commit: str) -> FileList:
         """Return the hash of each tracked file that differs from a commit, or ``DELETED``."""
         changed = self._lines("--no-optional-locks", "diff", "--name-only", "--no-renames", "-z", commit, "--")

@@ -1,33 +1,23 @@
-"""Step 3 of a decision: the next step for a case that closes the gate, or another commit to release (rule 10)."""
+"""Step 3 of a decision: the next step for a case that closes the gate (rule 10)."""
 
 import math
 import shlex
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.environments.binaries.version_overrides import settings_of
-from meshkit_chaos.environments.commands.allowlist import environment_commands, scenario_commands
-from meshkit_chaos.environments.tested_files.checkout import is_outside
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun
+from meshkit_chaos.gate.decision.evidence import Build
 from meshkit_chaos.gate.decision.recent_failures import RecentFailures
 from meshkit_chaos.gate.decision.waivers import Waivers
-from meshkit_chaos.gate.evidence.commits import differs_only_in
-from meshkit_chaos.gate.evidence.sources import Sources
-from meshkit_chaos.gate.model import Decision
 from meshkit_chaos.gate.overrides.model import Overrides
 from meshkit_chaos.gate.overrides.renewals import needs_second_approver
 from meshkit_chaos.gate.overrides.validation import find_runs_to_accept
-from meshkit_chaos.gate.policy.selection import in_required_class
 from meshkit_chaos.gate.regression.comparison import find_objective
-from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import PastScenario, RunContext
-from meshkit_chaos.history.timeline import commit_hash_of, short_branch
 from meshkit_chaos.history.views.rerun_command import allowing_commands, format_run_command, subject_options
-from meshkit_chaos.plan.upgrades import has_upgrade
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.slo import Duration
@@ -54,21 +44,21 @@ def advise(
     overrides = tuple(_format_overrides(case, outcome, waivers, recent, file))
     accept = f"accept {'the failing nights' if outcome.failing_nights else 'the result'} with an override"
     accept += f", merge the override{f' into {file.branch}' if file.branch else ''}"
-    accept += ", and release this commit rather than the merge commit" if case.sources.subject.given_commit else ""
+    accept += ", and release this commit rather than the merge commit" if case.build.subject.given_commit else ""
     first = (
         _describe_reruns(case, outcome, runs) if runs else "wait for more passing nights" if outcome.failing_nights else _FIX
     )
     return first + (f"; or {_with_commands(accept, overrides)}" if overrides else ""), (*runs, *overrides)
 
 
-def can_retest(sources: Sources) -> bool:
+def _can_retest(build: Build) -> bool:
     """Return whether ``run --build`` can test the build. A rebuild would not have the digests that the user gave."""
-    subject = sources.subject
-    return bool(sources.policy_ref and subject.full_hash) and (not subject.all_digests or subject.are_digests_inferred)
+    subject = build.subject
+    return bool(build.policy_ref and subject.full_hash) and (not subject.all_digests or subject.are_digests_inferred)
 
 
 def _describe_reruns(case: Case, outcome: Outcome, commands: Sequence[str]) -> str:
-    sources, about = case.sources, outcome.about
+    build, about = case.build, outcome.about
     if about and about.standing == "other-class" and not _has_accepted_environment(case, outcome.reruns[0]):
         wanted = case.requirement.environment_class
         if about.result.simulated and not (case.requirement.simulated and wanted):
@@ -77,15 +67,15 @@ def _describe_reruns(case: Case, outcome: Outcome, commands: Sequence[str]) -> s
             return f"write `environment_class: {wanted}-*` in the policy, because every class ends in a hash"
         return f"run it for this build with the --env of an environment whose `class` matches {wanted}, and import the results"
     step = "run it for this build, and import the results"
-    if any(_is_running(_load_environment(case, one)) for one in outcome.reruns):
+    if any(_is_running(one.usual.environment) for one in outcome.reruns):
         return _with_commands(f"deploy this build to the running system; then {step}", commands)
-    if not can_retest(sources):
-        where = f"in a checkout of commit {sources.subject.full_hash[:12]}" if sources.subject.full_hash else "for this build"
-        where += " with the binaries that you release" if sources.subject.all_digests else ""
+    if not _can_retest(build):
+        where = f"in a checkout of commit {build.subject.full_hash[:12]}" if build.subject.full_hash else "for this build"
+        where += " with the binaries that you release" if build.subject.all_digests else ""
         return _with_commands(f"run it {where}, and import the results", commands)
-    if sources.policy.environments.file and all(one.offset is None for one in outcome.reruns):
+    if build.policy.environments.file and all(one.offset is None for one in outcome.reruns):
         most = max(one.runs for one in outcome.reruns)
-        inputs = f"build={sources.subject.full_hash[:12]}" + (
+        inputs = f"build={build.subject.full_hash[:12]}" + (
             f", scenarios={case.scenario} and repeats={most}" if most > 1 else ""
         )
         step = f"start the on-demand pipeline with {inputs}, or {step}"
@@ -94,75 +84,22 @@ def _describe_reruns(case: Case, outcome: Outcome, commands: Sequence[str]) -> s
 
 def _has_accepted_environment(case: Case, rerun: Rerun) -> bool:
     """Return whether the suggested command would run in an environment that the requirement accepts."""
-    if rerun.slot.place.path or _find_template(case, rerun):
+    if rerun.slot.place.path or rerun.usual.template:
         return True
-    named = _load_environment(case, rerun)
+    named = rerun.usual.environment
     return named is not None and not is_virtual(named) and case.requirement.accepts_class(named.class_name)
-
-
-def _load_environment(case: Case, rerun: Rerun) -> EnvironmentDescription | None:
-    """Return the environment that the suggested command uses, preferably in the build's version."""
-    git, defined = case.sources.git, rerun.slot.defined
-    if git is None or defined is None:
-        return None
-    path = _choose_environment(case, rerun) or defined.environment
-    return git.load_environment(git.build, git.path_in_build(path)) or git.load_environment(defined.commit, path)
 
 
 def _is_running(environment: EnvironmentDescription | None) -> bool:
     return environment is not None and not is_deployed(environment) and not is_virtual(environment)
 
 
-def _choose_environment(case: Case, rerun: Rerun) -> str:
-    """Return the suggested command's ``--env``, or "" for the environment that the scenario file names."""
-    place, defined, template = rerun.slot.place, rerun.slot.defined, _find_template(case, rerun)
-    path = place.path or (_reuse_environment(case, template) if template else "")
-    if path and not place.path and _lacks_last_release(case, rerun, path):
-        path = ""
-    is_unknown = (place.cluster and not template) or (defined and defined.commit and not defined.environment)
-    return _PLACEHOLDER if is_unknown and not path else "" if defined and path == defined.environment else path
-
-
-def _lacks_last_release(case: Case, rerun: Rerun, path: str) -> bool:
-    """Return whether a scenario must upgrade from the last release, which the environment ``path`` does not do."""
-    git, defined = case.sources.git, rerun.slot.defined
-    if git is None or defined is None or not defined.commit or not has_upgrade(defined.scenario):
-        return False
-    own, other = (git.load_environment(defined.commit, name) for name in (defined.environment, path))
-    return bool(own and other and settings_of(own, "old").release and not settings_of(other, "old").release)
-
-
-def _reuse_environment(case: Case, template: PastScenario) -> str:
-    """Return an earlier run's ``--env``, unless its scenario file named that file anyway, or the build cannot use it."""
-    git, usual = case.sources.git, template.context.redeployed or template.context
-    if usual.names_running_environment:
-        return _PLACEHOLDER
-    if git is None or not git.build or not (path := usual.environment):
-        return usual.environment
-    if any(one.environment == path for one in git.scenarios_at(commit_hash_of(template)) if one.file == usual.file):
-        return ""
-    is_local = not is_outside(path) and (git.checkout.root / path).is_file() and not git.was_ever_tracked(path)
-    return path if is_local or git.path_in_build(path) in git.list_files(git.build) else ""
-
-
 def _with_commands(step: str, commands: Sequence[str]) -> str:
     return f"{step}: {'; and '.join(commands)}" if commands else step
 
 
-def _find_template(case: Case, rerun: Rerun) -> PastScenario | None:
-    """Return the result that shows how the scenario, or else its file, is usually run in a place. A nightly one is best."""
-    place, file = rerun.slot.place, rerun.slot.defined.file if rerun.slot.defined else ""
-    uncounted = {one.result.invocation for one in case.results if one.standing == "other-class"}
-    trail = case.load_trail(place) or [one for one in case.load_trail(place, of_all=True) if one.context.file == file]
-    branches = ("", case.sources.limits.branch, *case.sources.policy.default_branches)
-    trail = [one for one in trail if short_branch(one.subject.get("branch", "")) in branches]
-    usable = (one for one in trail if one.invocation not in uncounted and in_required_class(case.requirement, one))
-    decided = [one for one in usable if one.verdict in ("pass", "fail") and not one.context.is_experiment]
-    return next((one for one in decided if one.subject.get("trigger") == "nightly"), next(iter(decided), None))
-
-
 def _format_rerun(case: Case, rerun: Rerun) -> str:
-    sources, subject, slot, template = case.sources, case.sources.subject, rerun.slot, _find_template(case, rerun)
+    build, subject, slot, template = case.build, case.build.subject, rerun.slot, rerun.usual.template
     context = _choose_options(case, rerun, template)
     is_nightly = template is not None and template.subject.get("trigger") == "nightly" and bool(template.runs)
     window = rerun.window or ((template.runs[0].spread or 0) if template and is_nightly else 0)
@@ -170,12 +107,12 @@ def _format_rerun(case: Case, rerun: Rerun) -> str:
     extra += ["--repeat", str(rerun.runs)] if rerun.runs > (slot.defined.planned_runs if slot.defined else 1) else []
     extra += ["--spread", str(Duration(window))] if window and not (slot.defined and slot.defined.scenario.spread.ns) else []
     labels = dict(subject.pairs)
-    if can_retest(sources):
-        extra += ["--build", labels.pop("commit"), "--policy-ref", str(sources.policy_ref)]
-        extra += ["--deployed"] * _is_running(_load_environment(case, rerun))
-    branch = next(iter(subject.branches), "unmerged" * sources.is_unmerged)  # without one, it counts as the default branch
+    if _can_retest(build):
+        extra += ["--build", labels.pop("commit"), "--policy-ref", str(build.policy_ref)]
+        extra += ["--deployed"] * _is_running(rerun.usual.environment)
+    branch = next(iter(subject.branches), "unmerged" * build.is_unmerged)  # without one, it counts as the default branch
     labels |= {key: value for key, value in (("branch", branch), ("cluster", slot.place.cluster)) if value}
-    relative = context.seen_from(sources.directory)
+    relative = context.seen_from(build.directory)
     return format_run_command(
         slot.defined.scenario.id if slot.defined else case.scenario, relative, [*extra, *subject_options(labels)]
     )
@@ -183,26 +120,25 @@ def _format_rerun(case: Case, rerun: Rerun) -> str:
 
 def _choose_options(case: Case, rerun: Rerun, template: PastScenario | None) -> RunContext:
     """Return the options that select the scenario file and the environment, with paths from the repository's root."""
-    sources, defined, git = case.sources, rerun.slot.defined, case.sources.git
+    build, defined, git = case.build, rerun.slot.defined, case.build.git
     usual = (template.context.redeployed or template.context) if template else RunContext()
     is_nightly = template is not None and template.subject.get("trigger") == "nightly"
-    context = RunContext(options=usual.options, directory="." if sources.directory else "")
+    context = RunContext(options=usual.options, directory="." if build.directory else "")
     # Outside nightly runs, variables were somebody's experiment. Another build's values may name that build's image.
-    environment = _load_environment(case, rerun)
+    environment = rerun.usual.environment
     variables = {
         key: value for key, value in usual.variables.items() if is_nightly and (not environment or key in environment.vars)
     }
-    is_own = template is not None and sources.subject.tested_by(template)
+    is_own = template is not None and build.subject.tested_by(template)
     context = context.with_variables(variables if is_own else dict.fromkeys(variables, _PLACEHOLDER))
     context = context.with_file(defined.file) if defined else context
-    path = _choose_environment(case, rerun)
+    path = _PLACEHOLDER if rerun.usual.path is None else rerun.usual.path
     context = context.with_environment(path) if path else context.without_environment()
     if git is None or defined is None or not defined.commit:
-        return context if sources.subject.all_digests else structs.replace(context, built_from=usual.built_from)
+        return context if build.subject.all_digests else structs.replace(context, built_from=usual.built_from)
     builds = environment is not None and any(one.build for one in environment.binaries.values())
-    uses = (*scenario_commands([defined.scenario]), *(environment_commands(environment) if environment else ()))
-    context = allowing_commands(context) if uses or (builds and can_retest(sources)) else context
-    if builds and not can_retest(sources) and not sources.subject.all_digests:
+    context = allowing_commands(context) if rerun.usual.uses_commands or (builds and _can_retest(build)) else context
+    if builds and not _can_retest(build) and not build.subject.all_digests:
         return structs.replace(context, built_from=path or defined.environment)
     return context
 
@@ -232,37 +168,11 @@ def _format_overrides(case: Case, outcome: Outcome, waivers: Waivers, recent: Re
 
 
 def _format_override(case: Case, objectives: Sequence[str], accept: str, file: Overrides) -> str:
-    subject, policy, branch = case.sources.subject, case.sources.policy, case.sources.limits.branch
+    subject, policy, branch = case.build.subject, case.build.policy, case.build.limits.branch
     labels = {"commit": subject.commit} if subject.given_commit else {"digest": ",".join(subject.all_digests) or "…"}
     labels |= {"branch": branch} if branch and policy.protects(branch) else {}
     line = branch if policy.reviews(branch) else ""
-    is_renewal = any(needs_second_approver(file, case.scenario, one, branch=line, now=case.sources.now) for one in objectives)
+    is_renewal = any(needs_second_approver(file, case.scenario, one, branch=line, now=case.build.now) for one in objectives)
     people = "--reason … --ticket … --author … --approver …" + " --second-approver …" * is_renewal
     names, build = shlex.join((case.scenario, *objectives)), shlex.join(subject_options(labels))
     return f"meshkit-chaos gate override {names} {accept} {build} {people}"
-
-
-# Advice on which commit to release after an override was merged.
-#
-# The merge moves the tip of the branch, but the override applies to the commit before it.
-
-_MAX_CANDIDATES: Final = 5
-
-
-def with_releasable_commit(
-    decision: Decision, subject: Subject, overrides: Overrides, file: Path, decide: Callable[[Subject], Decision]
-) -> Decision:
-    """Advise releasing another commit if the gate is closed for this build, but open for that commit.
-
-    The two commits must differ only in the overrides ``file``, as they do after an override was merged.
-    """
-    if decision.open or not subject.given_commit:
-        return decision
-    current = (entry for entry in reversed(overrides.entries) if entry.expires > decision.at)
-    for commit in list(dict.fromkeys(entry.subject.get("commit", "") for entry in current))[:_MAX_CANDIDATES]:
-        other = structs.replace(subject, pairs=subject.pairs | {"commit": commit})
-        if differs_only_in(file, commit, subject.commit) and (releasable := decide(other)).open:
-            remedy = f"release commit {commit} instead: the gate is open for it, and it differs only in {file}"
-            items = (structs.replace(one, remedy=remedy, commands=()) if one.blocks else one for one in decision.items)
-            return structs.replace(decision, items=tuple(items), committed=releasable.committed)
-    return decision

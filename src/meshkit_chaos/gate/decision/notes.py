@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.formatting import format_count, format_list, format_share
 from meshkit_chaos.gate.decision.cases import Case, Outcome
-from meshkit_chaos.gate.evidence.sources import Sources
+from meshkit_chaos.gate.decision.evidence import Build
 from meshkit_chaos.gate.model import PASSING_CODES, Item
 from meshkit_chaos.gate.policy.model import KnownFailure
 from meshkit_chaos.gate.policy.selection import is_simulated_result
@@ -19,7 +19,7 @@ def note_case(case: Case, outcome: Outcome) -> Iterator[str]:
         yield from filter(None, [about.hint])
         if about.standing == "other-class" and about.result.simulated:
             yield f"the simulated result: {about.result.verdict}, {about.result.sentence}"
-        if about.standing == "weaker" and not case.sources.is_reviewed:
+        if about.standing == "weaker" and not case.build.is_reviewed:
             yield "if the less strict version is intended, merge it first"
         elif (about.standing == "weaker" or outcome.rule == 4) and _has_newer_test(case):
             yield "if the build is too old for this scenario, release it from a release branch, which keeps its own scenarios"
@@ -37,26 +37,25 @@ def note_case(case: Case, outcome: Outcome) -> Iterator[str]:
 
 
 def _has_newer_test(case: Case) -> bool:
-    git = case.sources.git
-    own = [one.scenario for one in git.scenarios_at(git.build)] if git and git.build else None
-    return own is not None and any(one.scenario not in own for one in case.classifier.variants)
+    own = case.build.git.scenarios if case.build.git else None
+    return own is not None and any(one.scenario not in own for one in case.variants)
 
 
-def note_decision(cases: Sequence[Case], items: Sequence[Item], sources: Sources) -> Iterator[str]:
+def note_decision(cases: Sequence[Case], items: Sequence[Item], build: Build) -> Iterator[str]:
     """Yield the remarks on the whole decision."""
-    limits, subject = sources.limits, sources.subject
-    if sources.policy_ref and sources.required.defined and not sources.obstacle:
+    limits, subject = build.limits, build.subject
+    if build.policy_ref and build.required.defined and not build.obstacle:
         yield f"the limits come from {limits}" + (f": {limits.why}" if limits.why else "")
     if subject.inferred:
         yield f"the binaries ran at commit {subject.commit[:12]}"
-    if skipped := sources.required.skipped_places:
+    if skipped := build.required.skipped_places:
         yield f"not required, because the build is older than its environment file: {format_list(map(str, skipped))}"
     yield from _note_options(cases)
-    yield from _note_known_failures(sources)
-    yield from _note_ignored_failures(cases, sources)
+    yield from _note_known_failures(build)
+    yield from _note_ignored_failures(cases, build)
     compared = {(item.scenario, one.objective) for item in items for one in item.comparisons}
-    if compared and sources.policy.regression is not None:
-        rate = sources.policy.regression.false_alarms.value
+    if compared and build.policy.regression is not None:
+        rate = build.policy.regression.false_alarms.value
         yield (
             f"compared {format_count(len(compared), 'objective')} with earlier releases: the false alarm rate is at most "
             f"{format_share(rate)} for each, and at most {format_share(min(1.0, rate * len(compared)))} overall; these rates "
@@ -75,24 +74,24 @@ def _note_options(cases: Sequence[Case]) -> Iterator[str]:
                 yield from [f"{case.scenario} ran with {', '.join(options)}"] * bool(options)
 
 
-def find_scenarios_with_known_failures(sources: Sources) -> set[str]:
+def find_scenarios_with_known_failures(build: Build) -> set[str]:
     """Return the scenarios in which this build missed an objective that the policy lists as a known failure."""
-    return {known.scenario for known in sources.policy.known_failures if _was_missed(known, sources)}
+    return {known.scenario for known in build.policy.known_failures if _was_missed(known, build)}
 
 
-def _was_missed(known: KnownFailure, sources: Sources) -> bool:
-    results = (one for one in sources.candidates if one.scenario == known.scenario and sources.subject.tested_by(one))
+def _was_missed(known: KnownFailure, build: Build) -> bool:
+    results = (one for one in build.candidates if one.scenario == known.scenario and build.subject.tested_by(one))
     return any(run.details and known.objective in run.details.missed for result in results for run in result.runs)
 
 
-def _note_known_failures(sources: Sources) -> Iterator[str]:
-    for known in sources.policy.known_failures:
+def _note_known_failures(build: Build) -> Iterator[str]:
+    for known in build.policy.known_failures:
         name = f"{known.scenario}, {known.objective}"
-        results = [one for one in sources.candidates if one.scenario == known.scenario and sources.subject.tested_by(one)]
+        results = [one for one in build.candidates if one.scenario == known.scenario and build.subject.tested_by(one)]
         runs = [run for result in results if result.objectives.get(known.objective, "pass") != "pass" for run in result.runs]
         if any(run.details is None for run in runs):
             yield f"the known failure {name} still counts, because an earlier version indexed it; run `history rebuild`"
-        elif _was_missed(known, sources):
+        elif _was_missed(known, build):
             yield f"ignored the known failure {name}: {known.reason}"
         elif is_cause(known.objective):  # a result lists a cause only if it occurred
             continue
@@ -100,13 +99,13 @@ def _note_known_failures(sources: Sources) -> Iterator[str]:
             yield f"the known failure {name} has no effect, because the scenario has no such objective"
 
 
-def _note_ignored_failures(cases: Sequence[Case], sources: Sources) -> Iterator[str]:
+def _note_ignored_failures(cases: Sequence[Case], build: Build) -> Iterator[str]:
     blocking = (one for case in cases if case.requirement.mode == "blocking" for one in case.results if one.is_failure)
     counted = {(one.result.invocation, one.result.scenario, name) for one in blocking for name in one.result.objectives}
-    for result in sources.candidates:
-        if not sources.subject.is_named_by_failure(result) or (is_simulated_result(result) and not sources.policy.simulated):
+    for result in build.candidates:
+        if not build.subject.is_named_by_failure(result) or (is_simulated_result(result) and not build.policy.simulated):
             continue
-        known = sources.policy.known_failures_of(result.scenario)
+        known = build.policy.known_failures_of(result.scenario)
         failed = (name for name, verdict in result.objectives.items() if verdict == "fail" and name not in known)
         if ignored := [name for name in failed if (result.invocation, result.scenario, name) not in counted]:
             yield f"ignored a failure of {result.scenario}, because no blocking requirement checks {', '.join(ignored)}"

@@ -4,23 +4,21 @@ With random injection offsets, a pass is evidence only about the offset that it 
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Final
 
 from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun, Slot
-from meshkit_chaos.gate.decision.classification import Classified
+from meshkit_chaos.gate.decision.classification import Classified, hold_to_requirement
 from meshkit_chaos.gate.decision.limits import is_accepted, is_within
 from meshkit_chaos.gate.decision.waivers import Waivers
-from meshkit_chaos.gate.evidence.sources import newest_first
 from meshkit_chaos.gate.overrides.model import Override
-from meshkit_chaos.gate.policy.model import FailureLimit
+from meshkit_chaos.gate.policy.model import FailureLimit, Requirement
 from meshkit_chaos.gate.policy.required import Place
-from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario, ResultQuery
+from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.timeline import commit_hash_of, compare_builds, short_branch
 from meshkit_chaos.history.views.injection_windows import distinct_windows, injection_window
-from meshkit_chaos.verdict.model import VerdictName
 
 REQUIRED_PASSES: Final = 11
 """A defect at one offset in four survives this many passes with a probability of 4 %."""
@@ -40,24 +38,28 @@ def start_of_night(night: int) -> int:
     return night * _DAY + 12 * _HOUR
 
 
+def start_of_counted_nights(requirement: Requirement, now: int) -> int:
+    """Return the time from which a failure counts as recent."""
+    return start_of_night(night_of(now) - (requirement.failures or DEFAULT_FAILURE_LIMIT).nights + 1)
+
+
 class RecentFailures:
     """The failures of one case within the policy's number of nights."""
 
     def __init__(self, case: Case, waivers: Waivers) -> None:
-        self._case, self._waivers, self._sources = case, waivers, case.sources
+        self._case, self._waivers, self._build = case, waivers, case.build
         self._limit = case.requirement.failures or DEFAULT_FAILURE_LIMIT
-        self._since = start_of_night(night_of(case.sources.now) - self._limit.nights + 1)
+        self._hold = partial(hold_to_requirement, case.build, case.requirement)
 
     @cached_property
     def failures(self) -> list[Classified]:
         """The failures that count, newest first."""
         case, own = self._case, {one.result.invocation for one in self._case.results if one.is_failure}
-        recent = self._load(("fail",)) if self._limit.nights > DEFAULT_FAILURE_LIMIT.nights else ()
-        stored = (one for one in newest_first((*case.failures_of_any_build, *recent)) if one.at >= self._since)
-        earlier = (one for one in stored if one.invocation not in own and self._sources.is_earlier(one))
-        found = [one for one in map(case.classifier.hold_to_requirement, earlier) if one.is_failure]
+        earlier = (one for one in case.earlier_failures if one.stored.invocation not in own)
+        found = [one for one in map(self._hold, earlier) if one.is_failure]
         if case.requirement.failures is not None:
-            of_build = (one for one in case.results if one.is_failure and one.result.at >= self._since)
+            since = start_of_counted_nights(case.requirement, case.build.now)
+            of_build = (one for one in case.results if one.is_failure and one.result.at >= since)
             return sorted((*filter(self._is_of_branch, found), *of_build), key=lambda one: one.result.at, reverse=True)
         return [one for one in found if any(distinct_windows([one.result])) and not self._is_within_limits(one)]
 
@@ -143,22 +145,21 @@ class RecentFailures:
 
         If that file is gone, any required place may have replaced it.
         """
-        slots, git, path = self._case.slots, self._sources.git, failure.place.path
+        slots, git, path = self._case.slots, self._build.git, failure.place.path
         if own := next((one for one in slots if str(one.place) and one.contains(failure)), None):
             return [own]
         slot = next((one for one in slots if one.defined == failure.defined), slots[0])
         is_usual = failure.result.subject.get("trigger") == "nightly" or any(one.place.path == path for one in slots)
-        if is_usual and git and git.build and path not in git.list_files(git.build):
+        if is_usual and git and git.paths is not None and path not in git.paths:
             return [one for one in slots if one.defined == slot.defined]
         return [Slot(Place(path=path if is_usual else ""), slot.defined, slot.is_own_file)]
 
     def _results_since(self, failure: PastScenario, slot: Slot) -> list[Classified]:
         """Return the results of this build, and of the builds between it and the failing one, newest first."""
-        commit, sources = commit_hash_of(failure), self._sources
+        descendants = self._case.descendants.get(commit_hash_of(failure))
 
         def is_later(result: PastScenario) -> bool:
-            is_known = sources.checkout is not None and sources.subject.full_hash and sources.checkout.resolve(commit)
-            is_descendant = sources.is_ancestor(commit, commit_hash_of(result)) if is_known else result.at > failure.at
+            is_descendant = result.at > failure.at if descendants is None else commit_hash_of(result) in descendants
             has_label = result.subject.get("commit") == failure.subject.get("commit") and "commit" in result.subject
             return is_descendant and not has_label and compare_builds(failure, result) == "different"
 
@@ -169,13 +170,7 @@ class RecentFailures:
 
     @cached_property
     def _earlier_results(self) -> list[Classified]:
-        credited = (
-            one
-            for one in self._load(())
-            if not (one.context.edited_files or one.context.checkout or one.context.unconfirmed)
-            and self._sources.is_earlier(one)
-        )
-        return [one for one in map(self._case.classifier.hold_to_requirement, credited) if one.standing != "other-class"]
+        return [one for one in map(self._hold, self._case.earlier_results) if one.standing != "other-class"]
 
     def _count_passes(self, results: Iterable[Classified], window: int) -> int:
         """Count the distinct random offsets that passed since the last run that failed or straddled a limit."""
@@ -198,10 +193,7 @@ class RecentFailures:
     def _is_of_branch(self, failure: Classified) -> bool:
         """A pull request's failure is no failing night, even after its merge."""
         branch = short_branch(failure.result.subject.get("branch", ""))
-        return branch in ("", self._sources.limits.branch) or self._sources.policy.protects(branch)
-
-    def _load(self, verdicts: tuple[VerdictName, ...]) -> tuple[PastScenario, ...]:
-        return self._sources.load(ResultQuery(scenarios=self._case.ids, verdicts=verdicts, since=self._since, invalidated=True))
+        return branch in ("", self._build.limits.branch) or self._build.policy.protects(branch)
 
 
 def _newest_runs_first(results: Iterable[Classified]) -> Iterator[tuple[Classified, PastRun]]:

@@ -108,7 +108,8 @@ def _check_slot(case: Case, slot: Slot, waivers: Waivers, *, may_be_stale: bool)
 def _only_checks_open_ports(case: Case, slot: Slot, own: Sequence[Classified]) -> bool:
     """Judge the scenario that ran last, or else the one that would run."""
     scenario = slot.defined.scenario if slot.defined else None
-    if own and own[0].result.runs and (record := case.sources.records.recorded(own[0].result.invocation)):
+    records = {one.stored.invocation: one.record for one in case.candidates}
+    if own and own[0].result.runs and (record := records[own[0].result.invocation]):
         scenario = record.scenarios.get(own[0].result.scenario, scenario)
     return scenario is not None and only_checks_open_ports(scenario, case.requirement.objectives)
 
@@ -119,7 +120,7 @@ def _explain_missing(case: Case, slot: Slot) -> Outcome:
         if found := next((one for one in uncounted if one.standing == standing), None):
             return Outcome(code=code, rule=1 if standing == "other-build" else 3, sentence=found.why, about=found)
     own = {one.result.invocation for one in case.results if one.standing != "carried"}
-    if str(slot) or not (last := next((one for one in case.load_trail(slot.place) if one.invocation not in own), None)):
+    if str(slot) or not (last := next((one for one in case.trail if one.invocation not in own), None)):
         where = f"it is defined in {slot.defined.file}, but " if slot.defined and slot.defined.commit and not str(slot) else ""
         what = "valid result" if any(one.standing == "set-aside" for one in uncounted) else "result"
         return Outcome(code="missing", rule=3, sentence=f"{where}the history has no {what} for this build")
@@ -131,7 +132,7 @@ def _explain_missing(case: Case, slot: Slot) -> Outcome:
 
 def _check_clock(case: Case, newest: Classified) -> Outcome | None:
     """A result from the future would stay the newest one, however often the scenario runs."""
-    if (result := newest.result).at <= case.sources.now + CLOCK_TOLERANCE.ns:
+    if (result := newest.result).at <= case.build.now + CLOCK_TOLERANCE.ns:
         return None
     return Outcome(
         code="stale",
@@ -216,7 +217,7 @@ def _explain_verdict(run: PastRun, name: str) -> str:
 
 
 def _check_age_and_count(case: Case, slot: Slot, waivers: Waivers, needed: int, *, may_be_stale: bool) -> Outcome | None:
-    own, now, limit = case.within(slot), case.sources.now, case.requirement.fresh
+    own, now, limit = case.within(slot), case.build.now, case.requirement.fresh
     newest = own[0].result
     fresh = [one.result for one in own if not may_be_stale or now - one.result.at <= limit.ns]
     if not fresh:

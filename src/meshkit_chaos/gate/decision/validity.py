@@ -4,8 +4,8 @@ from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from meshkit_chaos.gate.decision.evidence import LOOKBACK
 from meshkit_chaos.gate.decision.recent_failures import night_of, start_of_night
-from meshkit_chaos.gate.evidence.sources import LOOKBACK
 from meshkit_chaos.gate.model import Decision
 from meshkit_chaos.gate.overrides.model import Override
 from meshkit_chaos.gate.policy.model import Policy

@@ -4,12 +4,11 @@ Such a run is no pass, but its samples may show a failure. Without this step, a 
 objective or make it informational, and then clear that failure with one lucky run of the required scenario.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from msgspec import structs
 
 from meshkit_chaos.gate.decision.strictness import fault_steps, has_gentler_steps
-from meshkit_chaos.gate.evidence.records import Records
 from meshkit_chaos.history.model import PastRun, PastScenario
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
@@ -18,20 +17,21 @@ from meshkit_chaos.verdict.model import Verdict
 lazy from meshkit_chaos.history.importing.values import past_objectives
 
 
-def with_missed_objectives(
-    result: PastScenario, required: Scenario, actual: Scenario, used: EnvironmentDescription | None, records: Records
-) -> PastScenario:
-    """Return a result of the scenario ``actual`` with the required objectives that its samples miss.
+def find_stricter_scenario(required: Scenario, actual: Scenario, used: EnvironmentDescription | None) -> Scenario | None:
+    """Return the scenario ``actual`` with the required objectives that its runs measured but did not enforce, if there are any.
 
     A run with harsher faults shows nothing about the required objectives.
     """
     measured = {one.name: found for one in required.indicators if (found := _find_recorded_indicator(one, actual))}
     objectives = tuple(_find_unenforced_objectives(required, actual, measured))
     if not objectives or has_gentler_steps(required, than=actual, ran_in=used):
-        return result
+        return None
     indicators = {one.name: one for one in (*actual.indicators, *measured.values())}
-    stricter = structs.replace(actual, objectives=objectives, indicators=tuple(indicators.values()), repeats=required.repeats)
-    verdicts = records.verdicts(result.invocation, stricter)
+    return structs.replace(actual, objectives=objectives, indicators=tuple(indicators.values()), repeats=required.repeats)
+
+
+def with_missed_objectives(result: PastScenario, verdicts: Mapping[str, Verdict]) -> PastScenario:
+    """Add the failures among the ``verdicts`` of a result's runs under the stricter scenario."""
     return structs.replace(result, runs=tuple(_add_failures(run, verdicts.get(run.run)) for run in result.runs))
 
 

@@ -1,1 +1,1 @@
-"""What the gate reads from the history and from git. Start with ``sources``."""
+"""What the gate reads from the history and from git. Start with ``gathering``."""

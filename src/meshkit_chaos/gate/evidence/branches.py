@@ -10,31 +10,12 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from msgspec import Struct
-
 from meshkit_chaos.base.git import git_output
 from meshkit_chaos.gate.evidence.commits import full_hash, is_shallow
 from meshkit_chaos.gate.policy.model import DEFAULT_PROTECTED_BRANCHES, Policy
-from meshkit_chaos.gate.policy.required import Obstacle
+from meshkit_chaos.gate.policy.required import LimitSource, Obstacle
 
 _FETCH: Final = "fetch it and check the gate again"
-
-
-class LimitSource(Struct, frozen=True, kw_only=True):
-    """The ``commit`` that sets a build's scenarios and limits, and the ``branch`` that the build belongs to."""
-
-    branch: str = ""
-    ref: str = ""
-    commit: str = ""
-    base: str = ""
-    """The newest commit that the build shares with ``commit``. If that is the build itself, the build was reviewed."""
-    trunk: str = ""
-    """The tip of the policy's own branch."""
-    why: str = ""
-    obstacle: Obstacle | None = None
-
-    def __str__(self) -> str:
-        return f"{self.ref} at {self.commit[:12]}"
 
 
 class Branches:
@@ -89,8 +70,7 @@ class Branches:
         """Return the release branches on which, or on top of which, a commit was made. Reviewed ones come first."""
         if (fork := self._fork_point(self._trunk, commit)) in ("", commit):
             return []
-        refs = self._git("for-each-ref", "--format=%(refname)", "--contains", fork, self._prefix).splitlines()
-        names = (ref.removeprefix(self._prefix) for ref in refs)
+        names = self._list_containing(fork)
         tips = {one: self._tip(one) for one in names if self._policy.protects(one) and one not in self._policy.default_branches}
         bases = {name: self._merge_base(commit, tip) for name, tip in tips.items()}
         # A commit that was merged into a release branch, through main for example, was not made there.
@@ -110,14 +90,18 @@ class Branches:
 
         The merge base will not do: after a merge back into that branch, it is the commit itself.
         """
-        since = self._git("rev-list", "--first-parent", tip, f"^{commit}").split()
+        since = self._git("rev-list", "--first-parent", tip, f"^{commit}").split() if tip != commit else []
         return full_hash(f"{since[-1]}^", self._folder) if since else self._merge_base(tip, commit)
+
+    def _list_containing(self, commit: str) -> list[str]:
+        refs = self._git("for-each-ref", "--format=%(refname)", "--contains", commit, self._prefix)
+        return [ref.removeprefix(self._prefix) for ref in refs.splitlines()]
 
     def _newer(self, one: str, other: str) -> str:
         return other if self._merge_base(one, other) == one else one
 
     def _merge_base(self, one: str, other: str) -> str:
-        return self._git("merge-base", one, other) if one and other else ""
+        return one if one == other else self._git("merge-base", one, other) if one and other else ""
 
     def _tip(self, branch: str) -> str:
         return full_hash(self._prefix + branch, self._folder)

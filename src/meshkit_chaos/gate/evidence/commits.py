@@ -69,9 +69,8 @@ def with_git_details(subject: Subject, folder: Path) -> Subject:
     given = subject.commit.strip()
     if not (commit_hash := full_hash(given, folder)):
         return subject
-    tags = git_output(folder, "tag", "--points-at", commit_hash).splitlines()
-    objects = git_output(folder, "for-each-ref", "--format=%(objectname)", "--points-at", commit_hash, _TAGS).split()
-    names = (name for name in (given, *tags, *objects) if not _abbreviates(name, commit_hash))
+    tags = git_output(folder, "for-each-ref", "--format=%(refname:strip=2) %(objectname)", "--points-at", commit_hash, _TAGS)
+    names = (name for name in (given, *tags.split()) if not _abbreviates(name, commit_hash))
     ambiguous = (commit_hash[:length] for length in range(_SHORTEST_HASH, MIN_HASH_LENGTH))
     return structs.replace(
         subject,

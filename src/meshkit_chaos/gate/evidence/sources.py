@@ -1,6 +1,5 @@
-"""Everything that the gate reads about one build: its results, the failures of other builds, and what git requires."""
+"""The reader of the history and the repository, from which the evidence about one build is gathered."""
 
-import posixpath
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from pathlib import Path
@@ -11,26 +10,22 @@ from msgspec import structs
 from meshkit_chaos.base.git import directory_in_repository
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.environments.tested_files.checkout import Checkout
-from meshkit_chaos.gate.evidence.announcements import Announcements
-from meshkit_chaos.gate.evidence.branches import Branches, LimitSource
+from meshkit_chaos.gate.decision.evidence import LOOKBACK
+from meshkit_chaos.gate.evidence.branches import Branches
 from meshkit_chaos.gate.evidence.commits import build_ancestry_check, commit_date, full_hash, with_git_details
 from meshkit_chaos.gate.evidence.records import RecordedBranch, Records, open_records
 from meshkit_chaos.gate.evidence.scenarios import GitScenarios
 from meshkit_chaos.gate.policy.model import Policy
-from meshkit_chaos.gate.policy.required import DefinedScenario, Obstacle, Place, RequiredTests
+from meshkit_chaos.gate.policy.required import LimitSource, Obstacle, RequiredTests
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.stores.folder import Store
 from meshkit_chaos.history.timeline import commit_hash_of, short_branch
-from meshkit_chaos.history.views.clusters import cluster_of
 from meshkit_chaos.history.views.renames import related_ids
-from meshkit_chaos.slo import Duration
 
 if TYPE_CHECKING:
     from meshkit_chaos.history.store import History
 
-LOOKBACK: Final = Duration.parse("14d")
-"""How far back results are searched for digests, and failures for the same files, unless a ``fresh`` setting is longer."""
 MAX_DIGEST_RESULTS: Final = 30
 """The number of newest results, per scenario and cluster, that are searched for digests."""
 MAX_OLD_FAILURES: Final = 10
@@ -61,7 +56,7 @@ class Sources:
         store: Store | None = None,
     ) -> None:
         self.reader, self.policy, self.now, self.records = reader, policy, now, records
-        self.checkout, self.policy_ref = checkout, policy_ref
+        self.checkout, self.policy_ref, self.store = checkout, policy_ref, store
         self._loaded: dict[str, tuple[PastScenario, ...]] = {}
         self.directory = directory_in_repository(Path()) if checkout else ""
         self.is_ancestor = build_ancestry_check(checkout.root) if checkout else lambda _commit, _other: False
@@ -77,7 +72,6 @@ class Sources:
         self.limits = self._find_limit_source(subject, labels)
         self.git = GitScenarios(checkout, policy, self.limits, subject.full_hash) if checkout and self.limits.commit else None
         self.subject = structs.replace(subject, branches=tuple(dict.fromkeys(filter(None, (self.limits.branch, *labels)))))
-        self.announcements = Announcements(store, self.subject, now=now)
         self.candidates = self._of_project(named)
         """The results that have the build's commit label or some of its digests, newest first."""
 
@@ -103,19 +97,6 @@ class Sources:
         defined = (one.labels for one in self.required.defined)
         labels = (*self.known, *self.candidates, *self._pruned, *defined, *self.required.renamed)
         return related_ids((*labels, *self._find_undeclared_renames(related_ids(labels))))
-
-    @property
-    def is_reviewed(self) -> bool:
-        """Whether the branch that sets the limits contains the build."""
-        if self.policy_ref and self.subject.full_hash:
-            return self.limits.base == self.subject.full_hash
-        return self.policy.protects(self.limits.branch)
-
-    @property
-    def is_unmerged(self) -> bool:
-        """Whether git shows that the policy's own branch lacks the build."""
-        build, trunk = self.subject.full_hash, self.limits.trunk
-        return bool(self.policy_ref and build and self.limits.base) and build != trunk and not self.is_ancestor(build, trunk)
 
     @cached_property
     def obstacle(self) -> Obstacle | None:
@@ -162,7 +143,7 @@ class Sources:
         if self.subject.tested_by(result) or self.subject.is_named_by_failure(result):
             return False
         commit = commit_hash_of(result)
-        if self.checkout and self.subject.full_hash and commit and self.checkout.resolve(commit):
+        if self.is_comparable_in_git(commit):
             return self.is_ancestor(commit, self.subject.full_hash)
         if result.at >= self._first_tested:
             return False
@@ -172,15 +153,14 @@ class Sources:
         is_release = self.policy.protects(own) and own not in self.policy.default_branches
         return branch == own or (not is_release and (branch in ("", *self.policy.default_branches)))
 
+    def is_comparable_in_git(self, commit: str) -> bool:
+        """Return whether git knows both a commit and the build. The list of ancestors answers for most commits at once."""
+        build = self.subject.full_hash
+        return bool(self.checkout and build and commit and (self.is_ancestor(commit, build) or self.checkout.resolve(commit)))
+
     @cached_property
     def _first_tested(self) -> int:
         return min((one.at for one in self.candidates if self.subject.tested_by(one)), default=self.now)
-
-    def place_of(self, result: PastScenario, defined: DefinedScenario | None = None) -> Place:
-        """Return a result's cluster and environment file."""
-        context = result.context.redeployed or result.context
-        path = context.environment or result.context.default_environment or (defined.environment if defined else "")
-        return Place(cluster=cluster_of(result), path=path and posixpath.normpath(path))
 
     def _find_undeclared_renames(self, linked: dict[str, tuple[str, ...]]) -> Iterator[PastScenario]:
         """A new scenario with the steps of one that failed and is gone is that scenario, even without ``was`` (rule 5)."""

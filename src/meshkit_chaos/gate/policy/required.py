@@ -71,6 +71,23 @@ class Obstacle(Struct, frozen=True):
     command: str = ""
 
 
+class LimitSource(Struct, frozen=True, kw_only=True):
+    """The ``commit`` that sets a build's scenarios and limits, and the ``branch`` that the build belongs to."""
+
+    branch: str = ""
+    ref: str = ""
+    commit: str = ""
+    base: str = ""
+    """The newest commit that the build shares with ``commit``. If that is the build itself, the build was reviewed."""
+    trunk: str = ""
+    """The tip of the policy's own branch."""
+    why: str = ""
+    obstacle: Obstacle | None = None
+
+    def __str__(self) -> str:
+        return f"{self.ref} at {self.commit[:12]}"
+
+
 class RequiredTests(Struct, frozen=True, kw_only=True):
     """The scenarios and places that git defines for one build."""
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.model import Decision
 from meshkit_chaos.gate.overrides.model import Accepted, Override, Overrides

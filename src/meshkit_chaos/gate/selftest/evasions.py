@@ -6,8 +6,8 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.decision.evaluate import evaluate_gate
 from meshkit_chaos.gate.decision.recent_failures import REQUIRED_PASSES
+from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.records import Records
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.model import Decision

@@ -110,7 +110,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         unseeded_settings=_unseeded_settings(record) if record is not None else "",
         ci_run=started.ci_run,
         tree=started.tree,
-        system=_summarise_system(started.system, record),
+        system=summarise_system(started.system, record),
         unconfirmed=started.unconfirmed,
         checkout=started.checkout or started.scenario_checkouts.get(scenario, ""),
         edited=started.edited,
@@ -128,7 +128,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
     return structs.replace(context, redeployed=with_environment_file(rerun, deployed))
 
 
-def _summarise_system(system: FileList, record: Record | None) -> FileList:
+def summarise_system(system: FileList, record: Record | None) -> FileList:
     """Reduce the list of a run's system to the four hashes that ``compare_builds`` needs."""
     if not system:
         return {}
