@@ -11,9 +11,9 @@ from meshkit_chaos.bisect.search import find_failed_night
 from meshkit_chaos.bisect.trials import InjectionPoint
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario, RunContext
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import MESH, SLOW
-from tests.support.gate.real_repository import commit_and_push, imported_run, start_repository, write_scenarios
+from tests.support.gate.gate_commands import imported_run
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import MESH, SLOW, write_scenarios
 from tests.support.run.in_process_cli import command
 
 VERDICTS = {".": "pass", "x": "fail", "?": "invalid"}

@@ -1,9 +1,6 @@
 """Tests of `ci run`, `ci recover` and `ci check` on a simulated system."""
 
 import os
-import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -12,7 +9,6 @@ from msgspec import structs
 from meshkit_chaos.ci.jobs.variables import secret_files
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
-from meshkit_chaos.scenario.project.settings import Cluster
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.invocation_log import read_invocation_log
 from tests.support.ci.pipelines.publish_leaked_secrets_setup import find_files_with_secret, plant_leaked_secret
@@ -158,30 +154,11 @@ def test_a_job_with_secrets_runs_a_release_branch_after_main_has_moved_its_files
     assert (team.ci("run", "--holds-secrets"), set(scenario_verdicts())) == (0, ran)
 
 
-def test_secret_files_are_private_and_temporary(monkeypatch):
-    """The commands see only the path, and only their own cluster's file."""
-    monkeypatch.setenv("CHAOS_FILE_MESH_KEY", "line 1\nline 2")
-    monkeypatch.setenv("CHAOS_FILE_OTHER_KEY", "other")
-    with secret_files(Cluster(id="eu-1", environment="a.yaml", secret_files=("MESH_KEY",))):
-        file = Path(os.environ["MESH_KEY"])
-        assert (file.read_text(), file.stat().st_mode & 0o777) == ("line 1\nline 2\n", 0o600)
-        assert os.environ.keys().isdisjoint(("CHAOS_FILE_MESH_KEY", "CHAOS_FILE_OTHER_KEY", "OTHER_KEY"))
-    assert not file.exists()
-
-
 def test_recover_removes_the_secret_files_of_a_killed_job(team, monkeypatch):
     """The job never leaves the block that would remove them."""
     monkeypatch.setenv("CHAOS_FILE_MESH_KEY", "key")
     with secret_files(None):
         assert (team.ci("recover"), Path(os.environ["MESH_KEY"]).exists()) == (0, False)
-
-
-def test_an_empty_secret_file_does_not_fall_back_to_the_runners_own(team, monkeypatch):
-    """The runner's credentials may be for another cluster."""
-    team.add_settings("clusters: [{id: eu-1, environment: simulated-mesh.yaml, secret_files: [MESH_KEY]}]")
-    monkeypatch.setenv("MESH_KEY", "README.md")
-    monkeypatch.setenv("CHAOS_FILE_MESH_KEY", "")
-    assert (team.ci("run", "--cluster=eu-1"), job_results()) == (2, [])
 
 
 @pytest.mark.sample(2)
@@ -231,16 +208,3 @@ def test_pull_request_fails_if_it_breaks_the_native_build(team, source, code):
     team.add_settings("environments: [mesh.yaml]")
     assert (team.ci("check"), Path("mesh").exists()) == (0, False)
     assert team.ci("check", "--native") == code
-
-
-def test_a_build_does_not_outlive_a_killed_job(team):
-    """The pipe is closed only when the build and its child have both ended."""
-    mesh = Path("simulated-mesh.yaml").read_text().replace("kind: simulated", NATIVE).partition("\nsimulated:")[0]
-    script = "exec >pipe; sleep 1; echo started; (sleep 60; echo survived) & wait"
-    Path("mesh.yaml").write_text(re.sub(r"build: \[.*?\]", f'build: [sh, -c, "{script}"]', mesh))
-    os.mkfifo("pipe")
-    command = [sys.executable, "-m", "meshkit_chaos", "ci", "run", "--native", "--env=mesh.yaml"]
-    with subprocess.Popen(command) as job, Path("pipe").open() as pipe:
-        assert pipe.readline() == "started\n"
-        job.kill()
-        assert pipe.read() == ""

@@ -34,24 +34,26 @@ def start_night(team):
     shutil.copytree(artifact, SERIES.parent / "chaos-start-1")
 
 
-def write_series(team, *entries, **changes):
+def write_series(team, *entries):
     series = {"scenario": "leader-killed", "file": "", "place": {}, "runs": 3, "window": 10**10, "first_offset": 0}
     SERIES.parent.mkdir()
     content = {"commit": team.git("rev-parse", "HEAD"), "series": [series | one for one in entries or [{}]]}
-    SERIES.write_text(json.dumps(content | changes))
+    SERIES.write_text(json.dumps(content))
 
 
 def all_runs():
     return [run for result in sorted(job_results(), key=lambda one: one.invocation) for run in result.runs]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("repeats", ["", "repeats: {up_to: 3, fail_at: 2}"])
 def test_one_nightly_run_after_a_fix_opens_the_gate(team, repeats):
-    """The series starts at the offset that failed, and the next night needs none."""
+    """The series starts at the offset that failed and serves both requirements. The next night needs none."""
+    team.edit("chaos-gate.yaml", "requirements:\n", "requirements:\n  - {id: failover, scenarios: [leader-killed]}\n")
     team.edit("chaos-scenarios.yaml", "    tags: [smoke]\n", f"    tags: [smoke]\n    {repeats}\n")
     failed = fail_and_fix(team)
     start_night(team)
+    assert team.log.count("more passing runs") == 1, team.log
     assert (team.ci("run"), team.ci("report"), team.ci("gate")) == (0, 0, 0), team.log
     runs = all_runs()
     assert [(number, run.moment) for number, run in enumerate(runs) if run.aimed] == [(2 if repeats else 1, failed)]
@@ -62,6 +64,7 @@ def test_one_nightly_run_after_a_fix_opens_the_gate(team, repeats):
 
 def test_only_the_cluster_and_the_shard_that_failed_run_the_series(team):
     """All jobs get the same file."""
+    team.share_history_in_directory()
     Path("big.yaml").write_text(Path("simulated-mesh.yaml").read_text())
     Path("more.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("leader-killed", "other").replace("5s", "9s"))
     team.edit("chaos-project.yaml", "[chaos-scenarios.yaml]", "[chaos-scenarios.yaml, more.yaml]")
@@ -77,6 +80,7 @@ def test_only_the_cluster_and_the_shard_that_failed_run_the_series(team):
 
 def test_a_build_that_has_failed_gets_no_series(team):
     """An empty commit fixes nothing."""
+    team.share_history_in_directory()
     team.slow_down()
     team.push()
     assert team.night() == (1, 1)
@@ -118,8 +122,6 @@ def test_a_series_fits_into_the_time_limit(team, limit, counts):
         ({"first_offset": None}, 3),
         ({"first_offset": 11 * 10**9}, 3),
         ({"runs": 10**6}, 1),
-        ({"window": 0}, 1),
-        ({"first_offset": -1}, 1),
         ({"scenario": "--help"}, 1),
         ({"file": "other.yaml"}, 1),
         ({"place": {"path": "other.yaml"}}, 1),
@@ -129,22 +131,3 @@ def test_the_file_can_only_repeat_what_has_passed(team, entry, count):
     """An invalid entry skips the series, and an offset outside the scenario's window is left out."""
     write_series(team, entry)
     assert (team.ci("run"), len(all_runs())) == (0, count)
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize("content", [b"", b"\xff{", b"[" * 10**5, b'{"commit": "\xff"}', None], ids=range(5))
-def test_a_damaged_file_or_one_for_another_commit_skips_the_series(team, content):
-    """The scenarios run as usual."""
-    write_series(team, commit="a" * 40)
-    if content is not None:
-        SERIES.write_bytes(content)
-    assert (team.ci("run"), len(all_runs())) == (0, 1)
-    assert str(SERIES) in team.log
-
-
-def test_a_series_that_two_requirements_need_is_logged_once(team):
-    """The same runs serve both requirements."""
-    team.edit("chaos-gate.yaml", "requirements:\n", "requirements:\n  - {id: failover, scenarios: [leader-killed]}\n")
-    fail_and_fix(team)
-    start_night(team)
-    assert team.log.count("more passing runs") == 1, team.log

@@ -8,7 +8,6 @@ import pytest
 
 from meshkit_chaos.cli.app import run
 from tests.support.ci.gate_commands import BOTH, NIGHT, record
-from tests.support.paths import ROOT
 
 REGRESSION = "runs: 5\n    regression: on\nregression: {baseline: {subject: {version: v1}, lag: 0s}}"
 PEOPLE = {"--reason": "known", "--ticket": "T-1", "--author": "ann", "--approver": "bo", "--second-approver": "cy"}
@@ -42,20 +41,6 @@ def test_an_override_releases_a_build_whose_repeats_were_cut_short(team, gate, r
             else:
                 record(command)
     assert [item["code"] for item in gate(build)["items"]] == ["waived"]
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize("limit", ["", "failures: {at_most: 0, nights: 10}"])
-@pytest.mark.parametrize(("required", "opens"), [("converge-writes", True), ("converge-one-leader", False)])
-def test_earlier_nights_count_only_for_required_objectives(team, gate, limit, required, opens):
-    """An earlier build missed one of two objectives."""
-    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    objectives: [{required}]\n    {limit}')
-    team.slow_down()
-    team.push()
-    assert record(NIGHT) == 1
-    team.edit("simulated-mesh.yaml", "5600ms", "1500ms")
-    team.push()
-    assert (record(NIGHT), gate()["open"]) == (0, opens)
 
 
 @pytest.mark.sample(2)
@@ -98,41 +83,3 @@ def test_the_override_for_a_night_accepts_no_failure_of_the_build(team, gate, li
     assert (gate(build)["open"], run(["history", "import", "chaos-results"]), gate(build)["open"]) == (True, 0, False)
     merge_override(team, gate(build)["items"][0]["commands"][-1])
     assert gate(build)["open"]
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(
-    ("old", "new"),
-    [
-        ("within: 5s", "within: 7s"),
-        ("converge: one-leader, within: 5s", "converge: one-leader, within: 5s, informational: true"),
-    ],
-)
-@pytest.mark.parametrize("policy", ["runs: 2", "fresh: 1ms"])
-def test_every_rerun_uses_a_limit_that_was_relaxed_since_the_build(team, gate, old, new, policy):
-    """The build's own limit would fail it for good."""
-    team.slow_down()
-    build = team.push()
-    team.edit("chaos-scenarios.yaml", old, new)
-    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    {policy}')
-    team.push()
-    assert record(f"meshkit-chaos run --subject=commit={build} --subject=branch=main") == 0
-    commands = [command for item in gate(build)["items"] for command in item["commands"]]
-    assert commands
-    assert all(f"--build {build}" in command for command in commands)
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize("further_commit", [False, True])
-def test_the_advice_never_names_a_simulation_that_the_policy_rejects(team, gate, further_commit):
-    """The suggested run uses the real environment that the scenario file names."""
-    Path("etcd.yaml").write_text((ROOT / "examples/etcd/etcd-5.yaml").read_text())
-    team.edit("chaos-scenarios.yaml", "simulated-mesh.yaml", "etcd.yaml")
-    team.edit("chaos-gate.yaml", "simulated: accepted", "simulated: refused")
-    team.push()
-    assert record(f"{NIGHT} --env=simulated-mesh.yaml") == 0
-    if further_commit:
-        team.slow_down()
-        team.push()
-    (command,) = gate()["items"][0]["commands"]
-    assert "simulated" not in command

@@ -9,13 +9,16 @@ import pytest
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.history.stores.s3 import BucketStore
 from meshkit_chaos.verdict.results import read_results
-from tests.support.ci.pipelines.act_runner import git
-from tests.support.history.bucket_server import BUCKET, run_s3_server, s3_variables
+from tests.support.gate.git_repository import git
+from tests.support.history.bucket_server import BUCKET, s3_variables, shared_s3_address
 from tests.support.notify.fake_slack import FakeSlack
 from tests.support.notify.threaded_server import serve_in_thread
+from tests.support.thoroughness import thorough
 
 DAMAGES = ("truncate", "delete", "duplicate")
 KINDS = ("runs", "records", "runs records", "marks", "deliveries", "decisions", "announcements", "projects", "README.md")
+ONLY_NIGHTLY = ("runs", "records", "announcements")
+"""The kinds whose damage other tests in this file cover."""
 
 
 class Branch:
@@ -26,21 +29,21 @@ class Branch:
 
     def read(self):
         shutil.rmtree(self._clone, ignore_errors=True)
-        git(self._team.folder, "clone", "--quiet", "--branch=chaos-history", str(self._team.origin), "branch")
-        return {name: (self._clone / name).read_bytes() for name in git(self._clone, "ls-files").split()}
+        git("-C", self._team.folder, "clone", "--quiet", "--branch=chaos-history", str(self._team.origin), "branch")
+        return {name: (self._clone / name).read_bytes() for name in git("-C", self._clone, "ls-files").split()}
 
     def change(self, files):
         self.read()
         for name, data in files.items():
             (self._clone / name).parent.mkdir(parents=True, exist_ok=True)
             (self._clone / name).unlink() if data is None else (self._clone / name).write_bytes(data)
-        git(self._clone, "add", "--all")
-        git(self._clone, "commit", "--quiet", "--message=Damage")
-        git(self._clone, "push", "--quiet")
+        git("-C", self._clone, "add", "--all")
+        git("-C", self._clone, "commit", "--quiet", "--message=Damage")
+        git("-C", self._clone, "push", "--quiet")
 
     def save(self):
-        tip = git(self._team.origin, "rev-parse", "chaos-history").strip()
-        return lambda: git(self._team.origin, "update-ref", "refs/heads/chaos-history", tip)
+        tip = git("-C", self._team.origin, "rev-parse", "chaos-history").strip()
+        return lambda: git("-C", self._team.origin, "update-ref", "refs/heads/chaos-history", tip)
 
 
 class Bucket(BucketStore):
@@ -52,18 +55,12 @@ class Bucket(BucketStore):
         return lambda: self.change(dict.fromkeys(self.names()) | saved)
 
 
-@pytest.fixture(scope="module")
-def s3_address(tmp_path_factory):
-    with run_s3_server(tmp_path_factory.mktemp("weed")) as address:
-        yield address
-
-
 @pytest.fixture
 def remote(request, team, monkeypatch):
     if request.param == "git":
-        git(team.origin, "config", "receive.denyNonFastForwards", "true")
+        git("-C", team.origin, "config", "receive.denyNonFastForwards", "true")
         return Branch(team)
-    for name, value in s3_variables(request.getfixturevalue("s3_address")).items():
+    for name, value in s3_variables(shared_s3_address()).items():
         monkeypatch.setenv(name, value)
     url = f"s3://{BUCKET}/{team.folder.name}"
     team.edit("chaos-project.yaml", "git:origin#chaos-history", url)
@@ -141,6 +138,8 @@ def test_each_kind_of_file_is_damaged_in_turn(team, remote, slack, seed):
     new, restore = run_night(team, "new"), remote.save()
     files = remote.read_all() if isinstance(remote, Bucket) else remote.read()
     for number, kind in enumerate(KINDS[: -1 if isinstance(remote, Bucket) else None]):
+        if kind in ONLY_NIGHTLY and not thorough():
+            continue
         how = DAMAGES[(seed + number) % 3]
         if (kind, how) == ("runs records", "delete"):
             how = "truncate"  # nothing can show that a result existed if all its files are gone

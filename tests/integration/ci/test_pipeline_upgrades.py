@@ -120,6 +120,7 @@ def test_check_notices_a_command_that_the_pipelines_do_not_allow(team, capsys, p
         assert ("do not allow" in "".join(capsys.readouterr())) is warns
 
 
+@pytest.mark.sample(1)
 @pytest.mark.usefixtures("team")
 @pytest.mark.parametrize("field", ["directory", "default_environment", "tree"])
 def test_an_index_from_an_earlier_version_is_not_damaged(field):

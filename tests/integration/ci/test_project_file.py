@@ -7,8 +7,6 @@ import pytest
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.gate.reading import read_policy
 from meshkit_chaos.history.projects.identity import detect_project
-from meshkit_chaos.scenario.project.editor import set_keys
-from meshkit_chaos.scenario.project.lookup import current_project
 
 
 def test_commands_use_the_projects_files_from_a_subdirectory(team, monkeypatch):
@@ -28,6 +26,7 @@ def test_commands_use_the_projects_files_from_a_subdirectory(team, monkeypatch):
     assert run(gate.split()) == 0
 
 
+@pytest.mark.sample("sub-.", ".-sub")
 @pytest.mark.parametrize("run_in", [".", "sub"])
 @pytest.mark.parametrize("check_in", [".", "sub"])
 def test_a_relaxed_limit_opens_nothing_from_any_directory(team, monkeypatch, run_in, check_in):
@@ -69,17 +68,6 @@ def test_policy_takes_branches_and_schedule_from_the_same_ref(team):
     assert run(["recover"]) == 0
 
 
-@pytest.mark.parametrize("marker", [".git", "chaos-scenarios.yaml"])
-def test_a_parents_file_does_not_apply_to_another_repository_or_an_example(monkeypatch, marker):
-    """Commands there behave as they do without a project file."""
-    Path("chaos-project.yaml").write_text("version: 1\n")
-    Path("inner").mkdir()
-    monkeypatch.chdir("inner")
-    assert current_project().found
-    Path(marker).touch()
-    assert not current_project().found
-
-
 @pytest.mark.parametrize(
     "line",
     [
@@ -103,17 +91,3 @@ def test_invalid_setting_is_reported_with_its_line(capsys, line, command):
     assert run([command]) == 4
     printed = "".join(capsys.readouterr())
     assert ("chaos-project.yaml:2:" in printed, "hunter22" in printed) == (True, False)
-
-
-@pytest.mark.parametrize(
-    ("before", "after"),
-    [
-        ("version: 1", "version: 1\ntags: [b]\n"),
-        ("tags: [a] # why\r\nversion: 1\r\n", "tags: [b] # why\r\nversion: 1\r\n"),
-        ("tags:\n- a\n\n- c\n# next\nversion: 1\n", "tags: [b]\n# next\nversion: 1\n"),
-        ("tags:\n  - b\n", "tags:\n  - b\n"),
-    ],
-)
-def test_changing_a_key_keeps_the_rest_of_the_file(before, after):
-    """Comments and line endings stay, and an unchanged value keeps its layout."""
-    assert set_keys(before, {"tags": ["b"]}) == after

@@ -1,13 +1,13 @@
 """Tests of the nightly summary of a project whose jobs did not all run."""
 
-import subprocess
-import sys
+import time
 from pathlib import Path
 
 import pytest
 
 from meshkit_chaos.cli.app import run
 from tests.support.ci.gate_commands import BOTH, NIGHT, record
+from tests.support.gate.gate_builders import HOUR
 
 
 @pytest.fixture
@@ -18,8 +18,9 @@ def summary(team, capsys):
         for age, options in reversed(list(enumerate(reversed(nights)))):
             results = [f"chaos-results/{age}-{number}" for number in range(len(options))]
             for option, out in zip(options, results, strict=True):
-                command = ["faketime", "-f", f"-{age}d", sys.executable, "-m", "meshkit_chaos", *NIGHT.split(), *option.split()]
-                assert subprocess.run([*command, f"--out={out}"], check=False).returncode == ("big.yaml" in option)
+                with pytest.MonkeyPatch.context() as patch:
+                    patch.setattr(time, "time_ns", lambda now=time.time_ns, age=age: now() - age * 24 * HOUR)
+                    assert run([*NIGHT.split(), *option.split(), f"--out={out}"]) == ("big.yaml" in option)
             assert not age or run(["history", "import", *results]) == 0
         capsys.readouterr()
         assert run(["notify", "preview", *results]) == 0

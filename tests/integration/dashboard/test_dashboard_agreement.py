@@ -13,7 +13,9 @@ from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
 from meshkit_chaos.dashboard.router import Site
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.views.renames import current_ids, without_renames
-from tests.support.gate.life_model import CLUSTERS, FAST, FILES, MESH, REFS, SLOW, Repository, check_seeds
+from tests.support.gate.gate_commands import REFS
+from tests.support.gate.life_model import CLUSTERS, FILES, Repository, check_seeds
+from tests.support.gate.sample_project import FAST, MESH, SLOW
 
 SHADOW = 'requirements: [{id: first, scenarios: [s0]}, {id: others, scenarios: ["*"], mode: shadow}]\n'
 OPTIONS = {"policy_ref": "origin/main", "overrides_ref": "origin/main", "overrides": None, "log": None, "compare": ""}

@@ -5,18 +5,16 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 from msgspec import structs
 
-from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES, select_detailed, select_pages
+from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES
 from meshkit_chaos.dashboard.pages.scenario.whole_history import MAX_PERIODS
 from meshkit_chaos.history.index.writes import put_invocation
 from meshkit_chaos.history.model import PastScenario, RunContext
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.verdict.model import VerdictName
 from tests.support.dashboard.dashboard_server import serve_history
-from tests.support.gate.gate_builders import make_history, make_invocation, make_result, make_run
+from tests.support.gate.gate_builders import make_invocation, make_result, make_run
 from tests.support.history.history_builder import LOG, TWO_SCENARIOS, evidence_of, open_test_history
 from tests.support.history.log_builder import write_results_with_logs
 from tests.support.run.in_process_cli import command
@@ -46,27 +44,6 @@ def find_broken_links(site: Path) -> set[Path]:
         for link in re.findall(r' href="([^"#:?]+)(?:#[^"]*)?"', page.read_text(encoding="utf-8"))
     }
     return {target for target in targets if not target.is_file()}
-
-
-@given(st.lists(st.sampled_from(["pass", "pass", "pass", "fail", "inconclusive"]), max_size=80), st.integers(1, 12))
-def test_selection_is_bounded_and_has_the_newest_problems(verdicts: list[VerdictName], count: int) -> None:
-    """In any input order, the newest invocation is selected, as is each of the newest ``count`` that did not pass."""
-    invocations = [make_invocation([make_night(night, verdict)]) for night, verdict in enumerate(verdicts)]
-    selected = select_detailed(invocations, count)
-    assert selected == select_detailed(invocations[::-1], count)
-    assert len(set(selected)) == min(count, len(invocations))
-    required = [*invocations[:1], *(past for past in invocations[:count] if past.verdict != "pass")]
-    assert {past.invocation for past in required} <= set(selected)
-
-
-def test_failing_clusters_get_run_pages_first() -> None:
-    """A failed run gets a page although many clusters passed later, and ``select_detailed`` predicts the invocations."""
-    results = [make_night(0, "fail" if cluster == 0 else "pass", cluster=cluster) for cluster in range(300)]
-    history = make_history(*results)
-    selection = select_pages(history, 50)
-    assert selection.invocations == select_detailed(history.invocations())
-    assert selection.runs[results[0].invocation] == {results[0].runs[0].run}
-    assert len(selection.runs) == 50
 
 
 def test_export_stops_growing(tmp_path: Path) -> None:

@@ -7,22 +7,21 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import (
-    POLICY,
+from tests.support.gate.gate_commands import (
     SUBJECT_OPTIONS,
     TOO_STRICT,
-    commit_all,
+    check_with_dashboard,
     create_override,
-    git,
-    init_repository,
-    run_and_import,
+    import_standard_run,
+    imported_run,
     run_gate_check,
 )
+from tests.support.gate.git_repository import LEADER_POLICY, commit_all, git, init_repository
 from tests.support.history.history_builder import open_test_history, prune_as_an_earlier_release
 from tests.support.run.in_process_cli import command, write_scenario_files
 from tests.support.run.virtual_runs import scenario_file_text, scenario_text
 
-DIGEST_POLICY = POLICY.replace("match: commit\n", "")
+DIGEST_POLICY = LEADER_POLICY.replace("match: commit\n", "")
 
 
 @pytest.fixture(autouse=True)
@@ -36,20 +35,20 @@ def test_exit_codes_for_pass_failure_and_missing_result() -> None:
 
     The first line gives the decision.
     """
-    run_and_import("other", commit="c0")
+    import_standard_run("other", commit="c0")
     assert (run_gate_check().code, run_gate_check().out.partition(":")[0]) == (2, "BLOCKED")
-    run_and_import("one")
+    import_standard_run("one")
     assert (run_gate_check().code, run_gate_check().out.partition(":")[0]) == (0, "OPEN")
     other = run_gate_check(subject="c2")
     assert (other.code, "no valid result for this build" in other.out) == (2, True)
-    run_and_import("two", TOO_STRICT)
+    import_standard_run("two", TOO_STRICT)
     assert (run_gate_check().code, run_gate_check().out.partition(":")[0]) == (1, "BLOCKED")
 
 
 @pytest.mark.parametrize("form", ["json", "markdown", "junit"])
 def test_data_goes_to_stdout_and_the_decision_to_stderr(form: str, golden) -> None:
     """In every format, stdout has only the report and stderr has the decision's headline."""
-    run_and_import("one")
+    import_standard_run("one")
     ended = run_gate_check("--format", form)
     assert ended.code == 0
     assert ended.err == golden
@@ -61,7 +60,7 @@ def test_missing_or_invalid_policy_exits_with_4(repository: Path, golden) -> Non
     and exits with 2.
     """
     assert run_gate_check("--policy", "none.yaml").code == 4
-    (repository / "bad.yaml").write_text(POLICY.replace("scenarios", "scenarioss"), encoding="utf-8")
+    (repository / "bad.yaml").write_text(LEADER_POLICY.replace("scenarios", "scenarioss"), encoding="utf-8")
     ended = run_gate_check("--policy", "bad.yaml")
     assert ended.code == 4
     assert ended.err == golden
@@ -75,7 +74,7 @@ def test_missing_or_invalid_policy_exits_with_4(repository: Path, golden) -> Non
 def test_match_by_digest_identifies_the_build_by_its_binaries(repository: Path) -> None:
     """With ``match: digest``, a result counts if it deployed exactly the given binaries, whatever commit it names."""
     (repository / "chaos-gate.yaml").write_text(DIGEST_POLICY, encoding="utf-8")
-    run_and_import("one")
+    import_standard_run("one")
     decision = json.loads(command("gate", "check", "--digest", "node-1=0", "--format", "json").out)
     assert decision["items"][0]["code"] == "other-subject"
     assert command("gate", "check", *SUBJECT_OPTIONS).code == 4, "a commit is no digest"
@@ -88,13 +87,13 @@ def test_match_by_digest_identifies_the_build_by_its_binaries(repository: Path) 
 
 def test_an_override_counts_once_it_is_on_the_protected_branch(repository: Path) -> None:
     """A new override is rejected until it is merged. It then opens the gate, is logged, and is shown with its approver."""
-    run_and_import("one", TOO_STRICT)
+    import_standard_run("one", TOO_STRICT)
     ended = create_override("--log", "gate.jsonl")
     assert ended.code == 0, ended.err
-    rejected = run_gate_check()
+    rejected = check_with_dashboard()
     assert (rejected.code, "rejected (unprotected)" in rejected.out) == (1, True)
     commit_all("an override")
-    opened = run_gate_check("--overrides-ref", "main", "--policy-ref", "main", "--log", "gate.jsonl")
+    opened = check_with_dashboard("--overrides-ref", "main", "--policy-ref", "main", "--log", "gate.jsonl")
     assert opened.code == 0, opened.out
     assert "used: accepts up to 9s (M-1: slow: fixed in 2); approved by bo; the gate relies on branch protection" in opened.out
     assert "working tree" not in opened.out
@@ -146,8 +145,8 @@ def test_statement_to_sign_is_printed_reproducibly() -> None:
 
 def test_tampered_log_is_detected(repository: Path, golden) -> None:
     """``gate log --verify`` exits with code 1 for a modified log, and the gate does not append decisions to it."""
-    run_and_import("one")
-    assert run_gate_check("--log", "gate.jsonl").code == 0
+    import_standard_run("one")
+    assert check_with_dashboard("--log", "gate.jsonl").code == 0
     assert command("gate", "log", "--log", "gate.jsonl", "--verify").code == 0
     path = repository / "gate.jsonl"
     path.write_bytes(path.read_bytes().replace(b'"open":true', b'"open":null'))
@@ -155,7 +154,7 @@ def test_tampered_log_is_detected(repository: Path, golden) -> None:
     verified = command("gate", "log", "--log", "gate.jsonl", "--verify", "--format", "json")
     assert verified.code == 1
     assert verified.data["problems"] == golden
-    assert run_gate_check("--log", "gate.jsonl").code == 2
+    assert check_with_dashboard("--log", "gate.jsonl").code == 2
     assert command("gate", "log", "--log", "none.jsonl").code == 2
     assert command("gate", "log").code == 4
 
@@ -163,9 +162,9 @@ def test_tampered_log_is_detected(repository: Path, golden) -> None:
 def test_backtest_counts_the_runs_that_would_have_been_blocked() -> None:
     """A backtest reports that one of three nightly runs would have been blocked. Without a history, it exits with code 2."""
     assert command("gate", "backtest").code == 2, "no history"
-    run_and_import("one")
-    run_and_import("two", TOO_STRICT, commit="c2")
-    run_and_import("three", commit="c3")
+    import_standard_run("one")
+    import_standard_run("two", TOO_STRICT, commit="c2")
+    import_standard_run("three", commit="c3")
     ended = command("gate", "backtest")
     assert ended.code == 0
     assert ended.out.startswith(
@@ -179,7 +178,7 @@ def test_self_test_passes_only_for_a_policy_that_can_open(repository: Path) -> N
     ended = command("gate", "self-test")
     assert (ended.code, "OPENED" in ended.out) == (0, False)
     assert command("gate", "self-test", "--format", "json").data["control"]["open"] is True
-    (repository / "chaos-gate.yaml").write_text(POLICY.replace("}", ", mode: shadow}"), encoding="utf-8")
+    (repository / "chaos-gate.yaml").write_text(LEADER_POLICY.replace("}", ", mode: shadow}"), encoding="utf-8")
     assert command("gate", "self-test").code == 2
 
 
@@ -205,7 +204,7 @@ def test_missing_policy_hint_shows_a_valid_policy(golden) -> None:
 def test_every_objective_that_failed_is_named() -> None:
     """The output names all failed objectives, so that nobody overrides one and only then learns of another."""
     objectives = "[{converge: one-leader, within: 500ms}, {id: again, converge: one-leader, within: 400ms}]"
-    run_and_import("strict", scenario_file_text(scenario_text(objectives=objectives)))
+    import_standard_run("strict", scenario_file_text(scenario_text(objectives=objectives)))
     output = run_gate_check().out
     assert "(failed): converge-one-leader: one-leader recovered" in output
     assert "; again also failed" in output
@@ -213,7 +212,7 @@ def test_every_objective_that_failed_is_named() -> None:
 
 def test_output_shows_times_in_minutes_and_an_absent_log() -> None:
     """Timestamps are shown to the minute, and a decision without ``--log`` states that it has no log head."""
-    run_and_import("other", commit="c0")
+    import_standard_run("other", commit="c0")
     output = run_gate_check().out
     assert re.search(r"the newest result is for commit=c0, branch=main, from \d{4}-\d\d-\d\d \d\d:\d\dZ\n", output)
     assert run_gate_check("--format", "markdown").out.endswith("\nLog head: none, because no --log file was given\n")
@@ -229,21 +228,21 @@ def test_unusable_policy_path_is_a_usage_error() -> None:
 
 def test_override_on_an_unprotected_branch_is_rejected(repository: Path) -> None:
     """Overrides count only on branches that the policy protects, through any ref, and the decision names the branch."""
-    run_and_import("one", TOO_STRICT)
+    import_standard_run("one", TOO_STRICT)
     git("switch", "-q", "-c", "feature")
     create_override()
     commit_all("an exception that nobody reviewed")
-    ended = run_gate_check("--overrides-ref", "HEAD")
+    ended = check_with_dashboard("--overrides-ref", "HEAD")
     assert (ended.code, "rejected (unprotected): it was read from the branch feature" in ended.out) == (1, True)
-    assert run_gate_check("--overrides-ref", git("rev-parse", "HEAD")).code == 1
-    (repository / "chaos-gate.yaml").write_text(f"{POLICY}branches: [feature]\n", encoding="utf-8")
-    ended = run_gate_check("--overrides-ref", "HEAD")
+    assert check_with_dashboard("--overrides-ref", git("rev-parse", "HEAD")).code == 1
+    (repository / "chaos-gate.yaml").write_text(f"{LEADER_POLICY}branches: [feature]\n", encoding="utf-8")
+    ended = check_with_dashboard("--overrides-ref", "HEAD")
     assert (ended.code, "(feature)" in ended.out) == (0, True)
 
 
 def test_override_approved_in_the_pipeline_run_counts(repository: Path) -> None:
     """A commit on top of the protected branch counts if it adds only an override with its approval, and not otherwise."""
-    run_and_import("one", TOO_STRICT)
+    import_standard_run("one", TOO_STRICT)
     commit_all("what is reviewed")
     git("checkout", "-q", "--detach")
     for more, code in (((), 1), (("--approval-record", "approval 7"), 0)):
@@ -259,7 +258,7 @@ def test_override_approved_in_the_pipeline_run_counts(repository: Path) -> None:
 
 def test_branch_of_the_policy_is_protected_by_default(repository: Path) -> None:
     """The branch that the policy is read from is protected whatever its name, unless the policy lists its branches."""
-    run_and_import("one", TOO_STRICT)
+    import_standard_run("one", TOO_STRICT)
     create_override()
     commit_all("an exception")
     git("init", "-q", "--bare", str(repository / "results" / "far"))
@@ -269,7 +268,7 @@ def test_branch_of_the_policy_is_protected_by_default(repository: Path) -> None:
     refs = ("--overrides-ref", "origin/trunk")
     assert run_gate_check(*refs).code == 1
     assert run_gate_check(*refs, "--policy-ref", "origin/trunk").code == 0
-    (repository / "chaos-gate.yaml").write_text(f"{POLICY}branches: [main]\n", encoding="utf-8")
+    (repository / "chaos-gate.yaml").write_text(f"{LEADER_POLICY}branches: [main]\n", encoding="utf-8")
     commit_all("only main")
     git("push", "-q", "origin", "main:trunk")
     assert run_gate_check(*refs, "--policy-ref", "origin/trunk").code == 1
@@ -277,23 +276,23 @@ def test_branch_of_the_policy_is_protected_by_default(repository: Path) -> None:
 
 def test_deleted_overrides_still_count_as_renewals(repository: Path) -> None:
     """Deleted overrides are found in the branch's history, or in the gate's log after a force push."""
-    run_and_import("one", TOO_STRICT)
+    import_standard_run("one", TOO_STRICT)
     base = commit_all("what is reviewed")
     for name in ("first", "second"):
         create_override("--id", name, "--reason", f"known, for the {name} time")
         commit_all(name)
-    assert run_gate_check("--overrides-ref", "main", "--log", "state/gate.jsonl").code == 0
+    assert check_with_dashboard("--overrides-ref", "main", "--log", "state/gate.jsonl").code == 0
     (repository / "chaos-overrides.yaml").unlink()
     create_override("--id", "third", "--second-approver", "cy", within="8s")
     file = repository / "chaos-overrides.yaml"
     file.write_text("".join(line for line in file.read_text("utf-8").splitlines(True) if "second" not in line), "utf-8")
     commit_all("as if it were the first")
-    assert "rejected (second-renewal)" in run_gate_check("--overrides-ref", "main").out
+    assert "rejected (second-renewal)" in check_with_dashboard("--overrides-ref", "main").out
     git("reset", "-q", "--hard", base)
     create_override("--id", "fourth", within="8s")
     commit_all("as if there had never been any")
-    assert run_gate_check("--overrides-ref", "main").code == 0, "nothing here tells of the others"
-    ended = run_gate_check("--overrides-ref", "main", "--log", "state/gate.jsonl")
+    assert check_with_dashboard("--overrides-ref", "main").code == 0, "nothing here tells of the others"
+    ended = check_with_dashboard("--overrides-ref", "main", "--log", "state/gate.jsonl")
     assert (ended.code, "rejected (second-renewal)" in ended.out) == (1, True)
 
 
@@ -301,7 +300,7 @@ def test_suggested_override_command_works_once_merged(repository: Path) -> None:
     """``gate override`` also counts deleted overrides, and the suggested command includes the second approver
     that is needed.
     """
-    run_and_import("one", TOO_STRICT)
+    import_standard_run("one", TOO_STRICT)
     for name in ("first", "second"):
         create_override("--id", name, "--reason", f"known, for the {name} time")
         commit_all(name)
@@ -325,12 +324,12 @@ def test_suggested_override_command_works_once_merged(repository: Path) -> None:
 
 def test_revoked_override_is_rejected(repository: Path) -> None:
     """One person can revoke an override by its id, and the original entry stays in the file."""
-    run_and_import("one", TOO_STRICT)
+    import_standard_run("one", TOO_STRICT)
     create_override("--id", "slow")
     assert command("gate", "revoke", "slwo", "--reason", "it loses writes", "--by", "cy").code == 4
     assert command("gate", "revoke", "slow", "--reason", "it loses writes", "--by", "cy").code == 0
     commit_all("an end")
-    ended = run_gate_check("--overrides-ref", "main")
+    ended = check_with_dashboard("--overrides-ref", "main")
     assert (ended.code, "rejected (revoked): it was revoked by cy: it loses writes" in ended.out) == (1, True)
     assert "approver:" in (repository / "chaos-overrides.yaml").read_text("utf-8")
 
@@ -339,9 +338,8 @@ def test_failure_blocks_under_any_name_of_its_commit(repository: Path) -> None:
     """Neither a tag, an abbreviated hash nor pruning hides a failure."""
     commit = git("rev-parse", "HEAD")
     git("tag", "v1")
-    run_and_import("one", TOO_STRICT, commit=commit)
-    run_and_import("two", commit="v1")
-    run_and_import("three", commit=commit[:8])
+    for label, text in ((commit, TOO_STRICT), ("v1", None), (commit[:8], None)):
+        imported_run("--file", write_scenario_files(Path("docs"), text), commit=label)
     for name in (commit, commit[:8], "v1", "HEAD"):
         assert run_gate_check(subject=name).code == 1, name
     command("history", "prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", 1, "--yes")
@@ -361,30 +359,16 @@ def test_build_cannot_relax_its_own_limit() -> None:
     file.write_text(file.read_text("utf-8").replace("within: 5s}", "within: 6s}"), encoding="utf-8")
     command("run", "--file", file, "--out", "results/1", "--subject", "commit=c1")
     command("history", "import", "results/1")
-    ended = run_gate_check("--policy-ref", "main")
+    ended = check_with_dashboard("--policy-ref", "main")
     assert (ended.code, "converge-one-leader, within: 5 s → 6 s" in ended.out) == (2, True), ended.out
     assert "if the less strict version is intended, merge it first" in ended.out
     commit_all("reviewed")
-    assert run_gate_check("--policy-ref", "main").code == 0
-
-
-@pytest.mark.parametrize(("limit", "code"), [("4900ms", 0), ("500ms", 1)])
-def test_stricter_limit_is_applied_to_earlier_measurements(limit: str, code: int) -> None:
-    """An older pass still counts if its time meets the new limit. Otherwise it is a failure."""
-    file = write_scenario_files(
-        Path("lab"), scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 5s}]"))
-    )
-    for name in ("c0", "c1"):
-        command("run", "--file", file, "--out", f"results/{name}", "--subject", f"commit={name}", "--subject", "branch=main")
-        command("history", "import", f"results/{name}")
-    file.write_text(file.read_text("utf-8").replace("within: 5s}", f"within: {limit}}}"), encoding="utf-8")
-    commit_all("a stricter limit")
-    assert run_gate_check("--policy-ref", "main").code == code
+    assert check_with_dashboard("--policy-ref", "main").code == 0
 
 
 def test_invalid_result_shows_its_reason() -> None:
     """The gate and ``history show`` both report that a run was invalid because its metric was missing."""
-    run_and_import("one", scenario_file_text().replace("is_leader", "renamed"))
+    import_standard_run("one", scenario_file_text().replace("is_leader", "renamed"))
     why = "one-leader was unknown: the query returned nothing"
     assert why in run_gate_check().out
     assert why in command("history", "show", "latest").out
@@ -392,14 +376,14 @@ def test_invalid_result_shows_its_reason() -> None:
 
 def test_log_names_the_build_of_each_decision() -> None:
     """``gate log`` prints one line per decision, with the build and the outcome."""
-    run_and_import("one")
+    import_standard_run("one")
     run_gate_check("--log", "state/gate.jsonl")
     assert "decision commit c1: OPEN: 1 required scenario passed" in command("gate", "log", "--log", "state/gate.jsonl").out
 
 
 def test_missing_record_is_reported(golden) -> None:
     """The limits that a run used are in its record, so the decision states that they were not checked if it is missing."""
-    run_and_import("one")
+    import_standard_run("one")
     assert "were not checked, because" not in run_gate_check().out
     Path("chaos-history/artifacts").rename("results/far")
     assert run_gate_check().out == golden

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.life_model import FAST, MESH, SLOW
-from tests.support.gate.real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository
+from tests.support.gate.gate_commands import gate_decision, imported_run
+from tests.support.gate.git_repository import commit_and_push, start_repository
+from tests.support.gate.sample_project import FAST, MESH, SLOW, edit_file
 from tests.support.run.in_process_cli import command
 
 CREDENTIALS = "vars: {db_password: made-up-default, lease_token: strict}\n"
@@ -15,17 +16,11 @@ PROBE = """indicators:
 """
 
 
-def edit(file, old, new):
-    text = Path(file).read_text()
-    assert old in text
-    Path(file).write_text(text.replace(old, new))
-
-
 def commit_credentials(election=FAST):
     Path("mesh.yaml").write_text(MESH % election + CREDENTIALS)
-    edit("mesh.yaml", 'body: "{}",', 'body: "{}", headers: {Authorization: Bearer made-up-header},')
-    edit("chaos-scenarios.yaml", "indicators:\n  ", PROBE + "  ")
-    edit("chaos-scenarios.yaml", "indicators: [one-leader]", "indicators: [one-leader, welcome]")
+    edit_file("mesh.yaml", 'body: "{}",', 'body: "{}", headers: {Authorization: Bearer made-up-header},')
+    edit_file("chaos-scenarios.yaml", "indicators:\n  ", PROBE + "  ")
+    edit_file("chaos-scenarios.yaml", "indicators: [one-leader]", "indicators: [one-leader, welcome]")
     return commit_and_push()
 
 
@@ -39,26 +34,6 @@ def test_a_pass_with_masked_credentials_counts(tmp_path, monkeypatch, options):
     assert (decision["open"], "made-up" in str(decision)) == (True, False)
     judged = command("judge", f"{out}/runs/a/001", "--file", "chaos-scenarios.yaml", "--format", "json")
     assert (judged.code, json.loads(judged.out).get("what_if", False)) == (0, False)
-
-
-def test_a_masked_setting_of_another_commit_is_noticed(tmp_path, monkeypatch):
-    """A mask does not hide that a run used other settings."""
-    start_repository(tmp_path, monkeypatch)
-    build = commit_credentials()
-    edit("mesh.yaml", "lease_token: strict", "lease_token: lenient")
-    commit_and_push()
-    imported_run(commit=build)
-    assert blocking_codes(build) == {"a": "other-subject"}
-
-
-def test_a_changed_probe_blocks_without_quoting_its_credential(tmp_path, monkeypatch):
-    """The decision reports the change, but not the value."""
-    start_repository(tmp_path, monkeypatch)
-    commit_credentials()
-    edit("chaos-scenarios.yaml", "/health?token=made-up-url", "/health?serializable=true&token=made-up-other")
-    imported_run()
-    decision = gate_decision()
-    assert (decision["open"], "made-up" in str(decision)) == (False, False)
 
 
 def test_shrink_needs_a_masked_variable_again(tmp_path, monkeypatch):

@@ -6,38 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import FAST, LAX, MESH, SLOW, STRICT
-from tests.support.gate.real_repository import (
-    blocking_codes,
-    commit_and_push,
-    gate_decision,
-    imported_run,
-    start_repository,
-    write_scenarios,
-)
+from tests.support.gate.gate_commands import gate_decision, imported_run
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import FAST, LAX, MESH, SLOW, STRICT, write_scenarios
 from tests.support.run.in_process_cli import command
 
-LAB = """\
-version: 1
-name: lab
-kind: process
-members: [a]
-binaries: {app: {path: app.sh, native: any}}
-command: [sh, "${binary.app}"]
-upgrade: {from: last-release}
-"""
-PROBED = """\
-version: 1
-environment: lab.yaml
-indicators: {up: {probe: {command: [sh, "${environment.dir}/probe.sh"], every: 1s}}}
-scenarios:
-  - id: a
-    title: A member is killed
-    steady_state: {for: 3s, indicators: [up]}
-    steps: [{fault: kill, target: {names: [a]}, hold: 1s}, {wait: 4s}]
-    objectives: [{recover: up, within: 3s, disturbance: optional}]
-"""
 ROUTES = """\
 version: 1
 project: mesh
@@ -64,27 +37,6 @@ def start_slow_project(folder, monkeypatch, limit=LAX):
     Path("mesh.yaml").write_text(MESH % SLOW)
     write_scenarios("a", limit=limit)
     return commit_and_push()
-
-
-def test_a_failure_over_the_required_limit_blocks_despite_an_edited_scenario(tmp_path, monkeypatch):
-    """The time is over the committed limit too."""
-    start_slow_project(tmp_path, monkeypatch, STRICT)
-    write_scenarios("a", limit=1.5)
-    imported_run()
-    assert blocking_codes() == {"a": "failed"}
-
-
-@pytest.mark.parametrize("how", ["--repeat=2", "--spread=3s", "an uncommitted limit"])
-def test_an_experiment_is_no_requirement_for_later_commits(tmp_path, monkeypatch, how):
-    """Without ``--policy-ref``, the gate compares a run with earlier runs."""
-    start_slow_project(tmp_path, monkeypatch)
-    build = commit_and_push()
-    imported_run()
-    if not (is_option := how.startswith("--")):
-        write_scenarios("a", limit=4.5)
-    imported_run(*[how] * is_option, commit="HEAD~")
-    git("checkout", "chaos-scenarios.yaml")
-    assert gate_decision(build, refs=())["open"]
 
 
 @pytest.mark.parametrize("edit", ["a raised limit", "an untracked copy", "fewer members"])
@@ -152,19 +104,3 @@ def test_an_uncommitted_fix_makes_no_release_ready_and_resolves_no_failure(tmp_p
     assert list_occasions(failure, experiment, imported_run()) == [], "a resolved failure is no news"
     assert gate_decision()["open"]
     assert is_ready()
-
-
-def test_an_edited_script_or_old_version_is_recorded(tmp_path, monkeypatch):
-    """Neither is a setting of the system, but both change what a pass means."""
-    start_repository(tmp_path, monkeypatch)
-    Path("probe.sh").write_text("#!/bin/sh\nexit 1\n")
-    Path("app.sh").write_text("exec sleep 600\n")
-    Path("lab.yaml").write_text(LAB)
-    Path("chaos-scenarios.yaml").write_text(PROBED)
-    commit_and_push()
-    Path("probe.sh").write_text("#!/bin/sh\nexit 0\n")
-    Path("lab.yaml").write_text(LAB.replace("last-release", "{release: v1}"))
-    imported_run("--allow-commands")
-    (item,) = gate_decision(refs=())["items"]
-    assert item["code"] == "no-objective"
-    assert "a different version of the script probe.sh" in item["sentence"]

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import POLICY, SUBJECT_OPTIONS, commit_all, init_repository, run_gate_check
+from tests.support.gate.gate_commands import SUBJECT_OPTIONS, run_gate_check
+from tests.support.gate.git_repository import LEADER_POLICY, commit_all, init_repository
 from tests.support.run.in_process_cli import command, write_scenario_files
 from tests.support.run.virtual_runs import INDICATORS, SCENARIO, scenario_file_text, scenario_text
 
@@ -34,7 +35,7 @@ def failed_verification(tmp_path, monkeypatch):
     assert command("history", "import", "results").code == 0
 
 
-def decide(policy=POLICY):
+def decide(policy=LEADER_POLICY):
     Path("chaos-gate.yaml").write_text(policy, encoding="utf-8")
     return json.loads(run_gate_check("--format", "json").out)
 
@@ -56,10 +57,10 @@ def test_the_gate_blames_the_cause_and_an_override_can_name_it():
 
 def test_only_a_known_failure_that_names_the_cause_opens_the_gate():
     """A policy that requires only the objective that was met still blocks, and lint knows the ids of causes."""
-    assert decide(POLICY.replace("]}", "], objectives: [converge-one-leader]}"))["exit_code"] == 1
+    assert decide(LEADER_POLICY.replace("]}", "], objectives: [converge-one-leader]}"))["exit_code"] == 1
     for name, code, is_valid in ((CAUSE, 0, True), ("member.crashed", 1, True), ("rollback.nothing", 1, False)):
         known = f"known_failures:\n  - {{scenario: leader-killed, objective: {name}, reason: known}}\n"
-        assert decide(POLICY + known)["exit_code"] == code
+        assert decide(LEADER_POLICY + known)["exit_code"] == code
         linted = command("lint", "chaos-gate.yaml")
         assert ("MC309" not in linted.out + linted.err) == is_valid
 

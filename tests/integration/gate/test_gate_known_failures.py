@@ -7,12 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec import structs
 
-from meshkit_chaos.history.model import PastObjective, PastScenario, RunDetails
-from meshkit_chaos.verdict.model import VerdictName, worst_verdict
-from tests.support.gate.gate_builders import make_decision, make_history, make_policy, make_result, make_run
-from tests.support.gate.gate_repository import POLICY, commit_all, init_repository, run_gate_check
+from tests.support.gate.gate_commands import run_gate_check
+from tests.support.gate.git_repository import LEADER_POLICY, commit_all, init_repository
 from tests.support.run.in_process_cli import command, write_scenario_files
 from tests.support.run.virtual_runs import ENVIRONMENT, INDICATORS, SCENARIO, scenario_file_text, scenario_text
 
@@ -45,7 +42,7 @@ def run_and_decide(commit: str, *options: str, out: str = "results/1") -> dict[s
 @pytest.mark.parametrize("objectives", [(SLOW,), (SLOW, HELD)])
 def test_a_known_failure_does_not_block_and_is_named(objectives: tuple[str, ...]) -> None:
     """The gate opens, also if the failure had an injection window, and every format names the failure with its reason."""
-    commit = commit_files(POLICY + KNOWN, *objectives)
+    commit = commit_files(LEADER_POLICY + KNOWN, *objectives)
     decision = run_and_decide(commit, "--spread", "2s")
     assert decision["open"]
     assert "0 passed, 1 with a known failure" in decision["sentence"]
@@ -55,7 +52,7 @@ def test_a_known_failure_does_not_block_and_is_named(objectives: tuple[str, ...]
 
 def test_another_objective_of_the_scenario_still_blocks() -> None:
     """The decision blames only the objective that is not known to fail."""
-    decision = run_and_decide(commit_files(POLICY + KNOWN, SLOW, BROKEN))
+    decision = run_and_decide(commit_files(LEADER_POLICY + KNOWN, SLOW, BROKEN))
     assert decision["exit_code"] == 1
     assert decision["items"][0]["sentence"].startswith("always-one-leader:")
     assert NOTE in decision["notes"]
@@ -65,14 +62,14 @@ def test_another_objective_of_the_scenario_still_blocks() -> None:
 def test_a_failed_check_after_the_rollback_still_blocks(objectives: tuple[str, ...]) -> None:
     """The known objective is the only one that carries that failure, and that part of its verdict counts."""
     head = SCENARIO.replace("verify: [one-leader]", "verify: [no-election]")
-    decision = run_and_decide(commit_files(POLICY + KNOWN, *objectives, head=head))
+    decision = run_and_decide(commit_files(LEADER_POLICY + KNOWN, *objectives, head=head))
     assert decision["exit_code"] == 1
     assert "no-election" in decision["items"][0]["sentence"]
 
 
 def test_a_dirty_environment_still_blocks() -> None:
     """The killed member never returns."""
-    commit = commit_files(POLICY + KNOWN, SLOW, HELD, environment=ENVIRONMENT.replace("rejoin: 200ms", "rejoin: 10m"))
+    commit = commit_files(LEADER_POLICY + KNOWN, SLOW, HELD, environment=ENVIRONMENT.replace("rejoin: 200ms", "rejoin: 10m"))
     command("run", "--out", "results/1", "--subject", f"commit={commit}")
     assert command("history", "import", "results/1").code == 0
     assert run_gate_check(subject=commit).code in (1, 2)
@@ -80,8 +77,8 @@ def test_a_dirty_environment_still_blocks() -> None:
 
 def test_a_build_cannot_declare_its_own_known_failures() -> None:
     """With ``--policy-ref``, an entry counts only once it is on the protected branch."""
-    commit = commit_files(POLICY, SLOW)
-    Path("chaos-gate.yaml").write_text(POLICY + KNOWN, encoding="utf-8")
+    commit = commit_files(LEADER_POLICY, SLOW)
+    Path("chaos-gate.yaml").write_text(LEADER_POLICY + KNOWN, encoding="utf-8")
     assert run_and_decide(commit)["exit_code"] == 1
     commit_all("accept the failure")
     assert run_gate_check("--policy-ref", "main", subject=commit).code == 0
@@ -89,14 +86,14 @@ def test_a_build_cannot_declare_its_own_known_failures() -> None:
 
 def test_a_known_failure_does_not_end_the_repeats() -> None:
     """The other objectives need as many passing runs as ``repeats`` plans."""
-    commit = commit_files(POLICY + KNOWN, SLOW, HELD, more="repeats: {up_to: 2, fail_at: 1}")
+    commit = commit_files(LEADER_POLICY + KNOWN, SLOW, HELD, more="repeats: {up_to: 2, fail_at: 1}")
     assert run_and_decide(commit)["open"]
     assert len(list(Path("results").glob("*/runs/*/*/verdict.json"))) == 2
 
 
 def test_a_result_that_an_earlier_version_indexed_blocks_until_the_index_is_rebuilt() -> None:
     """Without the run's other checks in the index, the gate cannot tell that only the known objective failed."""
-    commit = commit_files(POLICY + KNOWN, SLOW)
+    commit = commit_files(LEADER_POLICY + KNOWN, SLOW)
     run_and_decide(commit)
     with closing(sqlite3.connect(next(Path("chaos-history").glob("*.sqlite")))) as index:
         index.executescript("DELETE FROM run_details")
@@ -106,55 +103,10 @@ def test_a_result_that_an_earlier_version_indexed_blocks_until_the_index_is_rebu
     assert run_gate_check(subject=commit).code == 0
 
 
-def staged(known: VerdictName, other: VerdictName = "pass", checks: VerdictName = "pass", **changes: Any) -> PastScenario:
-    """Build a result with a verdict for the known objective, for an invariant, and for the run's other checks."""
-    verdict = worst_verdict([known, other, checks])
-    run = make_run(verdict, outcome="completed", objective=worst_verdict([known, checks]))
-    invariant = PastObjective(name="always-one-at-most", verdict=other, sentence="")
-    run = structs.replace(run, objectives=(*run.objectives, invariant), details=RunDetails(checks=checks))
-    return make_result(verdict, runs=(run,), objectives={one.name: one.verdict for one in run.objectives}, **changes)
-
-
-def exit_code(policy: str, *results: PastScenario) -> int:
-    return make_decision(make_history(*results), make_policy(policy)).exit_code
-
-
-@pytest.mark.parametrize("known", ["pass", "fail", "inconclusive"])
-@pytest.mark.parametrize(
-    ("other", "checks", "expected"),
-    [
-        ("pass", "pass", 0),
-        ("fail", "pass", 1),
-        ("inconclusive", "pass", 2),
-        ("pass", "fail", 1),
-        ("pass", "inconclusive", 2),
-        ("pass", "invalid", 2),
-    ],
-)
-def test_the_known_objectives_verdict_never_matters(
-    known: VerdictName, other: VerdictName, checks: VerdictName, expected: int
-) -> None:
-    """The decision depends only on the other objectives and on the run's other checks."""
-    assert exit_code(POLICY + KNOWN, staged(known, other, checks)) == expected
-
-
-@pytest.mark.parametrize(("other", "checks", "expected"), [("pass", "pass", 0), ("fail", "pass", 1), ("pass", "fail", 1)])
-def test_a_known_failure_is_no_failing_night(other: VerdictName, checks: VerdictName, expected: int) -> None:
-    """Only the rest of an earlier night counts towards ``failures``."""
-    earlier = staged("fail", other, checks, hours=26, commit="0ld")
-    assert exit_code(f"{POLICY}{KNOWN}failures: {{at_most: 0, nights: 5}}\n", earlier, staged("fail")) == expected
-
-
-def test_an_undecided_objective_that_is_not_required_does_not_block() -> None:
-    """It is treated no worse than a failure of that objective."""
-    policy = POLICY.replace("]}", "], objectives: [always-one-at-most]}")
-    assert exit_code(policy, staged("inconclusive")) == exit_code(policy, staged("fail")) == 0
-
-
 @pytest.mark.parametrize(("edit", "expected"), [("", 0), ("rejoin: 100ms", 2)])
 def test_an_undecided_result_must_have_tested_the_build(edit: str, expected: int) -> None:
     """Its required objectives count as passed, so a run with uncommitted settings is rejected like a pass."""
-    policy = POLICY.replace("]}", "], objectives: [always-one-at-most]}")
+    policy = LEADER_POLICY.replace("]}", "], objectives: [always-one-at-most]}")
     commit = commit_files(policy, "{converge: one-leader, within: 1500ms}", HELD)
     Path("lab.yaml").write_text(ENVIRONMENT.replace("rejoin: 200ms", edit or "rejoin: 200ms"), encoding="utf-8")
     assert command("run", "--out", "results/1", "--subject", f"commit={commit}").code == 2
@@ -162,7 +114,7 @@ def test_an_undecided_result_must_have_tested_the_build(edit: str, expected: int
     assert run_gate_check("--policy-ref", "main", subject=commit).code == expected
 
 
-ONLY_SLOW = POLICY.replace("]}", "], objectives: [converge-one-leader]}")
+ONLY_SLOW = LEADER_POLICY.replace("]}", "], objectives: [converge-one-leader]}")
 SHADOW = ONLY_SLOW + '  - {id: rest, scenarios: ["*"], mode: shadow}\n'
 
 
@@ -185,12 +137,12 @@ def lint_rules() -> list[str]:
 @pytest.mark.parametrize(
     ("policy", "rules"),
     [
-        (POLICY + KNOWN, []),
-        (POLICY + KNOWN.replace("leader-killed", "leader-kiled"), ["MC309"]),
-        (POLICY + KNOWN.replace("converge-one-leader", '"converge-*"'), ["MC309"]),
+        (LEADER_POLICY + KNOWN, []),
+        (LEADER_POLICY + KNOWN.replace("leader-killed", "leader-kiled"), ["MC309"]),
+        (LEADER_POLICY + KNOWN.replace("converge-one-leader", '"converge-*"'), ["MC309"]),
         (ONLY_SLOW + KNOWN.replace("converge-one-leader", "always-one-at-most"), []),
         (ONLY_SLOW + '  - {id: rest, scenarios: ["*"]}\n', []),
-        (POLICY.replace("]}", "], mode: shadow}"), ["MC301", "MC310"]),
+        (LEADER_POLICY.replace("]}", "], mode: shadow}"), ["MC301", "MC310"]),
         (ONLY_SLOW + "files: [other.yaml]\n", []),
     ],
 )

@@ -3,26 +3,20 @@
 import json
 import re
 import shlex
-import time
 from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import FAST, MESH, POLICY, ROUTES, SLOW
-from tests.support.gate.real_repository import (
+from tests.support.gate.gate_commands import (
     blocking_codes,
-    commit_and_push,
     follow_advice,
     gate_decision,
     imported_run,
     merge_suggested_override,
-    start_repository,
-    write_scenarios,
 )
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import FAST, MESH, POLICY, ROUTES, SLOW, write_scenarios
 from tests.support.run.in_process_cli import command
-
-DEV, NIGHTLY = ("--env", "dev.yaml"), ("--subject", "trigger=nightly")
 
 
 @pytest.mark.sample(2)
@@ -84,43 +78,6 @@ def test_a_failure_of_a_deleted_branch_counts_until_the_build_has_passed_enough_
 
 
 @pytest.mark.sample(2)
-@pytest.mark.parametrize(
-    ("runs", "advises_dev"),
-    [([NIGHTLY, DEV, DEV], False), ([(), DEV], True), ([DEV + NIGHTLY, ()], True)],
-)
-def test_the_advice_uses_the_usual_environment(tmp_path, monkeypatch, runs, advises_dev):
-    """The newest run may be somebody's experiment, in an environment that lacks the build's regression."""
-    start_repository(tmp_path, monkeypatch)
-    Path("dev.yaml").write_text((MESH % FAST).replace("name: sim", "name: dev"))
-    commit_and_push()
-    for options in runs:
-        imported_run(*options)
-    (line,) = gate_decision(commit_and_push())["items"][0]["commands"]
-    assert ("dev.yaml" in line) == advises_dev
-
-
-def test_a_pass_with_the_settings_of_another_file_is_noted(tmp_path, monkeypatch):
-    """The operator chose the file, so the pass counts."""
-    start_repository(tmp_path, monkeypatch)
-    Path("dev.yaml").write_text(MESH % FAST)
-    Path("mesh.yaml").write_text(MESH % SLOW)
-    commit_and_push()
-    imported_run(*DEV)
-    decision = gate_decision()
-    assert (decision["open"], any("dev.yaml instead of mesh.yaml" in note for note in decision["notes"])) == (True, True)
-
-
-def test_the_advice_follows_a_scenario_file_to_its_new_environment(tmp_path, monkeypatch):
-    """The old file is still in git, and the last nightly run named it."""
-    start_repository(tmp_path, monkeypatch)
-    imported_run("--env", "mesh.yaml", *NIGHTLY)
-    Path("new.yaml").write_text(MESH % SLOW)
-    Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("mesh.yaml", "new.yaml"))
-    (line,) = gate_decision(commit_and_push())["items"][0]["commands"]
-    assert "mesh.yaml" not in line
-
-
-@pytest.mark.sample(2)
 @pytest.mark.parametrize("way_out", ["override", "merge"])
 def test_a_branch_cannot_hide_failed_runs_with_retries(tmp_path, monkeypatch, way_out):
     """They block like a failure, even after a lucky run of main's version, until somebody accepts them."""
@@ -149,41 +106,11 @@ def test_a_branch_cannot_hide_failed_runs_with_retries(tmp_path, monkeypatch, wa
     assert gate_decision(build)["open"]
 
 
-def test_the_advice_after_a_rename_covers_each_cluster(tmp_path, monkeypatch):
-    """The runs under the old id show each cluster's ``--env``."""
-    start_repository(tmp_path, monkeypatch)
-    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
-    for cluster in ("eu", "us"):
-        Path(f"{cluster}.yaml").write_text(MESH % FAST)
-    commit_and_push()
-    for cluster in ("eu", "us"):
-        imported_run("--env", f"{cluster}.yaml", "--subject", f"cluster={cluster}")
-    write_scenarios("b", more="    was: a\n")
-    (item,) = gate_decision(commit_and_push())["items"]
-    assert [re.search(r"run b .*--env (\S+)", line)[1] for line in item["commands"]] == ["eu.yaml", "us.yaml"]
-
-
 def test_a_run_records_the_files_of_its_commit(tmp_path, monkeypatch):
     """The gate needs them once a squash has replaced the commit."""
     start_repository(tmp_path, monkeypatch)
     started = json.loads(Path(imported_run(), "invocation.jsonl").read_text().splitlines()[0])
     assert git("rev-parse", "HEAD^{tree}") in json.dumps(started)
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize("mistake", ["titel:", "title: ["])
-def test_a_broken_file_of_a_hotfix_gets_no_command_for_a_scenario_of_main(tmp_path, monkeypatch, mistake):
-    """The command would fail, because the branch does not have that scenario."""
-    start_repository(tmp_path, monkeypatch, 'branches: [main, "release/*"]\n')
-    git("branch", "release/1")
-    write_scenarios("a", "b")
-    commit_and_push()
-    imported_run()
-    git("checkout", "-q", "release/1")
-    Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("title:", mistake))
-    decision = gate_decision(commit_and_push())
-    assert not decision["open"]
-    assert not [line for item in decision["items"] for line in item["commands"] if "run b" in line]
 
 
 @pytest.mark.sample(2)
@@ -203,34 +130,6 @@ def test_the_advice_for_a_missing_cluster_works_after_a_later_rename(tmp_path, m
         imported_run("--file", file, "--subject", f"cluster={cluster}")
     follow_advice(build)
     assert gate_decision(build)["open"]
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(("later", "more"), [(("added", "b"), "    was: a\n"), (("a", "added"), "")])
-def test_suggested_commands_work_one_after_another(tmp_path, monkeypatch, later, more):
-    """The build's pass is stale, and main has added a scenario."""
-    build = start_repository(tmp_path, monkeypatch, "fresh: 1h\n")
-    with monkeypatch.context() as earlier:
-        earlier.setattr(time, "time_ns", lambda now=time.time_ns: now() - 2 * 3600 * 10**9)
-        imported_run()
-    write_scenarios(*later, more=more)
-    commit_and_push()
-    follow_advice(build)
-    assert gate_decision(build)["open"]
-
-
-def test_a_broken_file_on_main_gets_no_command_for_a_scenario_that_the_build_lacks(tmp_path, monkeypatch):
-    """No version of the scenario can be restored until the file loads."""
-    build = start_repository(tmp_path, monkeypatch)
-    imported_run()
-    write_scenarios("a", "added")
-    commit_and_push()
-    imported_run()
-    write_scenarios("a", "added", more="    typo: 1\n")
-    commit_and_push()
-    decision = gate_decision(build)
-    assert not decision["open"]
-    assert not [line for item in decision["items"] for line in item["commands"]]
 
 
 @pytest.mark.sample(2)

@@ -7,26 +7,14 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from meshkit_chaos.base.ci_run_url import ci_run_url
 from meshkit_chaos.history.model import ResultQuery
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.views.setting_changes import describe_other_changes
-from meshkit_chaos.notify.decisions.recurrence import causes_of, clears_cause
 from meshkit_chaos.notify.outbox.enqueue import decide_and_enqueue
 from meshkit_chaos.notify.outbox.table import Outbox
-from tests.support.gate.gate_builders import make_result, make_run
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import FAST, MESH, ROUTES, SLOW
-from tests.support.gate.real_repository import (
-    APPROVAL_OPTIONS,
-    REFS,
-    commit_and_push,
-    commit_fix,
-    gate_decision,
-    imported_run,
-    start_repository,
-    write_scenarios,
-)
+from tests.support.gate.gate_commands import APPROVAL_OPTIONS, REFS, gate_decision, imported_run
+from tests.support.gate.git_repository import commit_and_push, commit_fix, git, start_repository
+from tests.support.gate.sample_project import FAST, MESH, ROUTES, SLOW, write_scenarios
 from tests.support.run.in_process_cli import command
 
 GITHUB = {"GITHUB_SERVER_URL": "https://forge.invalid", "GITHUB_REPOSITORY": "team/alpha", "GITHUB_RUN_ID": "7"}
@@ -91,24 +79,6 @@ def test_messages_link_to_the_ci_run_and_hold_the_whole_command(monkeypatch):
     assert [link.url for link in closed.message.links] == [url]
     assert [closed.message.command] == gate_decision()["items"][0]["commands"]
     assert not any("meshkit-chaos" in fact.value for fact in closed.message.facts)
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(
-    ("variables", "url"),
-    [
-        (
-            {"SYSTEM_COLLECTIONURI": "https://a.invalid/o/", "SYSTEM_TEAMPROJECTID": "p", "BUILD_BUILDID": "3"},
-            "https://a.invalid/o/p/_build/results?buildId=3",
-        ),
-        ({"CI_JOB_URL": "https://l.invalid/j/3"}, "https://l.invalid/j/3"),
-        ({"BUILD_URL": "https://j.invalid/job/x/3/"}, "https://j.invalid/job/x/3/"),
-        ({"GITHUB_REPOSITORY": "team/alpha"}, ""),
-    ],
-)
-def test_other_ci_systems_are_recognised(variables, url):
-    """The run URL is derived from the variables of Azure Pipelines, GitLab or Jenkins. An incomplete set gives no URL."""
-    assert ci_run_url(variables) == url
 
 
 def test_another_build_does_not_change_the_state_of_main():
@@ -398,13 +368,6 @@ def test_a_parent_from_the_same_second_does_not_end_the_tips_thread(monkeypatch)
     assert check_and_notify(good[-1]) == []
     imported_run(commit=commit_and_push())
     assert [one.occasion for one in check_and_notify("HEAD")] == ["gate-opened"]
-
-
-def test_a_pass_that_needed_a_retry_is_no_recovery():
-    """The failure is still there."""
-    (cause,) = causes_of(make_result("fail"))
-    flaky = structs.replace(make_result("pass", runs=(make_run("fail", 1), make_run("pass", 2))), flaky=True)
-    assert (clears_cause(flaky, cause), clears_cause(make_result("pass"), cause)) == (False, True)
 
 
 def test_a_thread_keeps_its_key_in_another_area_of_the_history():

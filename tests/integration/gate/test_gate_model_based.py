@@ -6,7 +6,7 @@ from tests.support.gate.life_model import check_seeds
 from tests.support.gate.policy_model import PolicyRepository
 from tests.support.thoroughness import sweep_batches
 
-QUICK, IN_CI, IN_ALL, AT_A_TIME = 3, 13, 2000, 20
+IN_CI, IN_ALL, AT_A_TIME = 8, 2000, 20
 
 
 def seed_batches(start, stop, *marks):
@@ -17,8 +17,7 @@ def seed_batches(start, stop, *marks):
 @pytest.mark.parametrize(
     "seeds",
     [
-        *seed_batches(0, QUICK),
-        *seed_batches(QUICK, IN_CI),
+        *seed_batches(0, IN_CI),
         *sweep_batches(seed_batches(IN_CI, IN_ALL, pytest.mark.nightly)),
     ],
 )

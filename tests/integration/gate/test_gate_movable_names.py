@@ -5,16 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import FAST, MESH, SLOW
-from tests.support.gate.real_repository import (
-    APPROVAL_OPTIONS,
-    blocking_codes,
-    commit_and_push,
-    gate_decision,
-    imported_run,
-    start_repository,
-)
+from tests.support.gate.gate_commands import APPROVAL_OPTIONS, blocking_codes, gate_decision, imported_run
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import FAST, MESH, SLOW
 from tests.support.run.in_process_cli import command
 
 OVERRIDE_COMMAND = ("gate", "override", "a", "converge-one-leader", "--within", "9s", *APPROVAL_OPTIONS)
@@ -24,6 +17,7 @@ def stored_subject():
     return json.loads(command("history", "list", "--format", "json").out)[0]["subject"]
 
 
+@pytest.mark.sample("20261226", "v1.0")
 @pytest.mark.parametrize("name", ["rc", "20261226", "v1.0", "main", "origin/main", "HEAD~0"])
 def test_a_ref_is_stored_as_its_hash(tmp_path, monkeypatch, name):
     """A ref is resolved to its hash when a run is recorded, so the pass stays with that commit when the ref moves."""

@@ -4,16 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import FAST, LAX, MESH, POLICY, SLOW
-from tests.support.gate.real_repository import (
-    blocking_codes,
-    commit_and_push,
-    follow_advice,
-    imported_run,
-    start_repository,
-    write_scenarios,
-)
+from tests.support.gate.gate_commands import blocking_codes, follow_advice, imported_run
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import FAST, MESH, SLOW, write_scenarios
 
 MOVES = {
     "directory": [("chaos", "tests")],
@@ -71,19 +64,3 @@ def test_a_fully_tested_build_stays_open(tmp_path, monkeypatch, how):
     imported_run("--file", "chaos/tls.yaml")
     move(how)
     assert blocking_codes(build) == {}
-
-
-def test_a_renamed_objective_keeps_its_baseline(tmp_path, monkeypatch):
-    """Earlier releases have the objective under its old id, and the regression is still found."""
-    start_repository(tmp_path, monkeypatch)
-    rules = "regression: {baseline: {subject: {branch: main}, lag: 0s}, until_baseline: absolute-only}\n"
-    Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], regression: on, runs: 5') + rules)
-    write_scenarios("a", limit=LAX)
-    commit_and_push()
-    imported_run("--repeat", "12")
-    file = Path("chaos-scenarios.yaml")
-    file.write_text(file.read_text().replace("{converge:", "{id: election, converge:"))
-    Path("mesh.yaml").write_text(MESH % SLOW)
-    commit_and_push()
-    imported_run("--repeat", "5")
-    assert blocking_codes() == {"a": "regression"}

@@ -8,7 +8,7 @@ from meshkit_chaos.gate.decision.strictness import find_relaxations
 from meshkit_chaos.gate.retest import open_required_tests
 from meshkit_chaos.scenario.input_files import load_environment_file
 from meshkit_chaos.scenario.loading import load_scenarios
-from tests.support.gate.real_repository import commit_and_push, start_repository
+from tests.support.gate.git_repository import commit_and_push, start_repository
 
 ENVIRONMENT = """version: 1
 name: lab
@@ -31,6 +31,7 @@ scenarios:
 """
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("probe", ["http: {url: 'http://127.0.0.1:8080/'}", "tcp: {address: 'localhost:6379', expect: OK}"])
 @pytest.mark.parametrize(
     ("network", "committed", "ran", "relaxed"),

@@ -22,7 +22,7 @@ from tests.support.gate.gate_builders import (
     make_result,
     make_run,
 )
-from tests.support.gate.gate_properties_setup import OVERRIDE_TEMPLATE
+from tests.support.gate.override_texts import OVERRIDE_TEMPLATE
 from tests.support.thoroughness import examples
 
 VERDICTS: tuple[VerdictName, ...] = ("pass", "inconclusive", "fail", "invalid", "not-run")

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.life_model import FAST, MESH
-from tests.support.gate.real_repository import blocking_codes, commit_and_push, gate_decision, start_repository
+from tests.support.gate.gate_commands import blocking_codes, gate_decision
+from tests.support.gate.git_repository import commit_and_push, start_repository
+from tests.support.gate.sample_project import FAST, MESH
 from tests.support.run.in_process_cli import command
 
 THREE_MEMBERS = MESH % FAST

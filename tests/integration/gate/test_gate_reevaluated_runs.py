@@ -5,36 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import FAST, LAX, MESH, SLOW, STRICT
-from tests.support.gate.real_repository import (
-    blocking_codes,
-    commit_and_push,
-    follow_advice,
+from tests.support.gate.gate_commands import (
     gate_decision,
-    imported_ci_run,
     imported_run,
-    merge_suggested_override,
-    start_repository,
 )
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
 from tests.support.run.in_process_cli import command
-
-OBJECTIVE = f"{{converge: one-leader, within: {STRICT}s}}"
-EASY = "{recover: one-leader, within: 5s, disturbance: optional}"
-WEAKENINGS = {
-    "informational": {OBJECTIVE: f"{OBJECTIVE[:-1]}, informational: true}}, {EASY}"},
-    "informational-beside-a-loose-copy": {
-        OBJECTIVE: f"{OBJECTIVE[:-1]}, informational: true}}, {{id: loose, converge: one-leader, within: {LAX}s}}"
-    },
-    "renamed-indicator": {f"within: {STRICT}s": f"within: {LAX}s", "one-leader": "led"},
-    "dropped": {OBJECTIVE: EASY},
-    "dropped-and-step-renamed": {OBJECTIVE: EASY, "id: dies": "id: crash"},
-    "wider-threshold": {
-        '"== 1"}': '"<= 1"}\n  led: {promql: sum(etcd_server_is_leader), good: "== 1"}',
-        "[one-leader]": "[led]",
-        "{converge:": "{disturbance: optional, converge:",
-    },
-}
 
 
 def edit_scenarios(replacements):
@@ -42,103 +18,6 @@ def edit_scenarios(replacements):
     for old, new in replacements.items():
         assert old in file.read_text()
         file.write_text(file.read_text().replace(old, new))
-
-
-def run_weaker_then_required(replacements, *, election):
-    """Run a branch's own scenario with an election time, and then main's with a fast one. Return the build and first run."""
-    git("checkout", "-q", "-b", "feature")
-    edit_scenarios(replacements)
-    build = commit_and_push()
-    Path("mesh.yaml").write_text((MESH % election).replace("rejoin: 200ms", "rejoin: 100ms"))
-    (run,) = json.loads(Path(imported_ci_run(commit=build, branch="feature"), "verdict.json").read_text())["runs"]
-    assert run["verdict"] == "pass"
-    git("checkout", "-q", "-f", "main")
-    imported_run(commit=build, branch="feature")
-    return build, run["run"]
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(("how", "invalidate"), [*((how, False) for how in WEAKENINGS), ("dropped", True)])
-def test_a_lucky_run_does_not_clear_what_a_weaker_run_measured(tmp_path, monkeypatch, how, invalidate):
-    """Only the suggested override opens the gate."""
-    start_repository(tmp_path, monkeypatch)
-    build, run = run_weaker_then_required(WEAKENINGS[how], election=SLOW)
-    if invalidate:
-        assert command("history", "invalidate", run, "--reason", "noisy").code == 0
-    assert blocking_codes(build) == {"a": "failed"}
-    merge_suggested_override(build)
-    assert gate_decision(build)["open"]
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(
-    ("replacements", "election"),
-    [
-        (WEAKENINGS["wider-threshold"], FAST),
-        ({OBJECTIVE: f"{{converge: one-leader, within: 1s, informational: true}}, {EASY}"}, FAST),
-        ({OBJECTIVE: EASY, "{role: leader}": "{share: 100%}"}, FAST),
-    ],
-    ids=["healthy", "tighter-informational-limit", "harsher-fault"],
-)
-def test_a_weaker_run_of_a_healthy_build_is_no_failure(tmp_path, monkeypatch, replacements, election):
-    """The run of the required scenario opens the gate."""
-    start_repository(tmp_path, monkeypatch)
-    build, _ = run_weaker_then_required(
-        {**replacements, "    title:": "    blast_radius: {members: 3}\n    title:"}, election=election
-    )
-    assert blocking_codes(build) == {}
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(
-    "renames",
-    [
-        ({}, {"{converge:": "{id: elected, converge:"}),
-        ({"one-leader": "led"}, {"{converge:": "{id: elected, converge:"}),
-        ({}, {"one-leader": "led", "id: a": "id: z\n    was: a"}),
-    ],
-    ids=["once", "twice", "with-its-scenario"],
-)
-def test_renaming_an_objective_does_not_reset_its_renewals(tmp_path, monkeypatch, renames):
-    """The third override needs a second approver, and the first two do not."""
-    start_repository(tmp_path, monkeypatch)
-    needed = []
-    for number, replacements in enumerate(({}, *renames)):
-        edit_scenarios(replacements)
-        Path("mesh.yaml").write_text((MESH % SLOW).replace("200ms", f"20{number}ms"))
-        build = commit_and_push()
-        imported_run()
-        needed.append(merge_suggested_override(build))
-        assert gate_decision(build)["open"]
-    assert needed == [False, False, True]
-
-
-def test_an_override_of_a_renamed_objective_is_reported(tmp_path, monkeypatch):
-    """The build failed under the old id and passed under the new one. The decision names the override that it needed."""
-    build = start_repository(tmp_path, monkeypatch)
-    Path("slow.yaml").write_text(MESH % SLOW)
-    imported_run("--env", "slow.yaml")
-    edit_scenarios({"{converge:": "{id: elect, converge:"})
-    commit_and_push()
-    follow_advice(build)
-    merge_suggested_override(build)
-    (item,) = gate_decision(build)["items"]
-    assert (item["code"], len(item["overrides"])) == ("waived", 1)
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize("changes", [{"serving": "up"}, {"serving": "up", "250ms": "500ms"}])
-def test_a_renamed_probe_measures_the_same(tmp_path, monkeypatch, changes):
-    """The run's own limit is raised too."""
-    start_repository(tmp_path, monkeypatch)
-    probe = "  serving: {probe: {tcp: {address: '${member.host}:${member.port.client}'}, need: all, every: 250ms}}\nscenarios:"
-    edit_scenarios({"scenarios:": probe, OBJECTIVE: "{converge: serving, within: 1s}"})
-    commit_and_push()
-    git("checkout", "-q", "-b", "feature")
-    edit_scenarios(changes | {"within: 1s": "within: 30s"})
-    commit_and_push()
-    imported_run(branch="feature")
-    assert gate_decision()["items"][0]["code"] == "failed"
 
 
 @pytest.mark.sample(2)

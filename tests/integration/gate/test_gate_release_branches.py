@@ -5,19 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import LAX, MESH, POLICY, SLOW
-from tests.support.gate.real_repository import (
+from tests.support.gate.gate_commands import (
     APPROVAL_OPTIONS,
     blocking_codes,
-    commit_and_push,
     gate_decision,
     imported_run,
-    run_and_import,
-    start_repository,
-    suggested_commands,
-    write_scenarios,
 )
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import LAX, MESH, SLOW, write_scenarios
 from tests.support.run.in_process_cli import command
 
 LISTED_BRANCHES = 'branches: [main, "release/*"]\n'
@@ -79,24 +74,6 @@ def test_deleting_a_release_branch_does_not_open_the_gate(tmp_path, monkeypatch,
     assert blocking_codes() == {"own": "missing"}
 
 
-@pytest.mark.sample(2)
-@POLICIES
-@pytest.mark.parametrize("label", ["hotfix", "main"])
-def test_hotfix_must_meet_the_limits_of_its_release_branch(tmp_path, monkeypatch, policy, label):
-    """A hotfix on top of a release branch must meet that branch's limit, although main has since relaxed it."""
-    start_repository(tmp_path, monkeypatch, policy)
-    create_release_with_own_scenario()
-    git("checkout", "-q", "main")
-    write_scenarios("a", limit=LAX)
-    commit_and_push()
-    git("checkout", "-qb", "hotfix", "release/1.0")
-    write_scenarios("a", "own", limit=LAX)
-    Path("mesh.yaml").write_text(MESH % SLOW)
-    commit_and_push()
-    imported_run(branch=label)
-    assert (gate_decision()["branch"], blocking_codes()["a"]) == ("release/1.0", "failed")
-
-
 def test_merging_a_release_branch_does_not_inherit_its_limits(tmp_path, monkeypatch):
     """A build with a commit of main that the release branch lacks cannot use that branch's laxer limit."""
     start_repository(tmp_path, monkeypatch, LISTED_BRANCHES)
@@ -149,28 +126,6 @@ def test_a_revocation_counts_wherever_the_override_is_read(tmp_path, monkeypatch
 
 @pytest.mark.sample(2)
 @POLICIES
-@pytest.mark.parametrize("order", [1, -1])
-def test_suggested_commands_work_in_any_order(tmp_path, monkeypatch, policy, order):
-    """The commands work in any order, although the build's branch and main each have a scenario in one file that the other
-    lacks.
-    """
-    start_repository(tmp_path, monkeypatch)
-    Path("chaos-gate.yaml").write_text(POLICY.replace('"*"', '"*", named') + policy)
-    commit_and_push()
-    build = create_release_with_own_scenario()
-    git("checkout", "-q", "main")
-    write_scenarios("a", "named")
-    commit_and_push()
-    git("checkout", "-q", build)
-    imported_run("a", branch="release/1.0")
-    assert blocking_codes() == {"own": "missing", "named": "missing"}
-    for line in suggested_commands()[::order]:
-        run_and_import(*shlex.split(line)[1:])
-    assert gate_decision()["open"]
-
-
-@pytest.mark.sample(2)
-@POLICIES
 @pytest.mark.parametrize("label", ["refs/tags/v1", "main"])
 def test_a_hotfix_stays_with_its_release_branch_after_a_merge_back(tmp_path, monkeypatch, policy, label):
     """After a merge back into main that drops the branch's scenario, the hotfix still requires that scenario."""
@@ -181,34 +136,6 @@ def test_a_hotfix_stays_with_its_release_branch_after_a_merge_back(tmp_path, mon
     git("merge", "-q", "--no-ff", "-s", "ours", "-m", "merge back", "release/1.0")
     commit_and_push()
     assert blocking_codes(build) == {"own": "missing"}
-
-
-def test_remedy_names_the_branch_for_the_first_override(tmp_path, monkeypatch):
-    """If there is no overrides file yet, the remedy says to merge it into the branch from which overrides are read."""
-    start_repository(tmp_path, monkeypatch, LISTED_BRANCHES)
-    git("checkout", "-qb", "release/1.0")
-    Path("mesh.yaml").write_text(MESH % SLOW)
-    commit_and_push()
-    imported_run(branch="release/1.0")
-    assert "into main" in gate_decision()["items"][0]["remedy"]
-
-
-def test_broken_scenario_at_the_fork_point_has_a_remedy(tmp_path, monkeypatch):
-    """If the scenario file is wrong at the fork point, the advice is to list the branch in the policy, which opens the gate."""
-    start_repository(tmp_path, monkeypatch)
-    file = Path("chaos-scenarios.yaml")
-    file.write_text(file.read_text().replace("hold:", "hld:"))
-    commit_and_push()
-    git("checkout", "-qb", "release/1.0")
-    write_scenarios("a")
-    build = commit_and_push()
-    imported_run(branch="release/1.0")
-    assert "unless the policy lists it in `branches`" in str(gate_decision()["items"])
-    git("checkout", "-q", "main")
-    Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + "branches: [main, release/1.0]\n")
-    write_scenarios("a")
-    commit_and_push()
-    assert gate_decision(build)["open"]
 
 
 @pytest.mark.sample(2)
@@ -225,53 +152,6 @@ def test_a_single_branch_clone_cannot_rule_out_a_revocation(tmp_path, monkeypatc
     assert gate_decision(build)["open"] is opens
     git("remote", "set-branches", "origin", "*")
     assert gate_decision(build)["open"]
-
-
-def test_new_requirement_has_a_remedy_for_an_unlisted_branch(tmp_path, monkeypatch):
-    """An unlisted branch's fork point can never get a new scenario, so the remedy explains what to do instead."""
-    start_repository(tmp_path, monkeypatch)
-    git("checkout", "-qb", "release/1.0")
-    build = commit_and_push()
-    imported_run(branch="release/1.0")
-    git("checkout", "-q", "main")
-    Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text().replace('scenarios: ["*"]', "tags: [release]"))
-    write_scenarios("a", "b", more="    tags: [release]\n")
-    commit_and_push()
-    assert gate_decision(build)["items"][0]["code"] == "too-few-scenarios"
-    assert "unless the policy lists it in `branches`" in gate_decision(build)["items"][0]["remedy"]
-
-
-RENAMED_ON_MAIN = {
-    "a glob": ('scenarios: ["old*", keep]', 'scenarios: ["new*", keep]', "new", "    was: old\n"),
-    "an id": ("scenarios: [old, keep]", "scenarios: [new, keep]", "new", "    was: old\n"),
-    "a tag": ("tags: [one, kept]", "tags: [two, kept]", "old", "    tags: [two]\n"),
-}
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize("listed", ["", 'branches: [main, "release/*"]\n'])
-@pytest.mark.parametrize("renamed", RENAMED_ON_MAIN)
-def test_release_branch_keeps_a_scenario_that_main_renamed(tmp_path, monkeypatch, renamed, listed):
-    """If main renames a scenario or tag in the policy too, the release branch must still run and pass it under the old name."""
-    before, after, name, more = RENAMED_ON_MAIN[renamed]
-    start_repository(tmp_path, monkeypatch)
-    write_scenarios("keep", file="more.yaml", more="    tags: [kept]\n")
-    write_scenarios("old", more="    tags: [one]\n")
-    Path("slow.yaml").write_text(MESH % SLOW)
-    Path("chaos-gate.yaml").write_text(POLICY.replace('scenarios: ["*"]', before) + listed)
-    commit_and_push()
-    git("branch", "release/1")
-    write_scenarios(name, more=more)
-    Path("chaos-gate.yaml").write_text(POLICY.replace('scenarios: ["*"]', after) + listed)
-    commit_and_push()
-    git("checkout", "-q", "release/1")
-    commit_and_push()
-    imported_run("--file", "more.yaml", branch="release/1")
-    assert blocking_codes() == {"old": "missing"}
-    imported_run(branch="release/1")
-    assert gate_decision()["open"]
-    imported_run("--env", "slow.yaml", branch="release/1")
-    assert blocking_codes() == {"old": "failed"}
 
 
 @pytest.mark.sample(2)
@@ -302,28 +182,6 @@ def test_merged_pull_request_ignores_a_later_release_branch(tmp_path, monkeypatc
     commit_and_push()
     create_release_with_own_scenario()
     assert gate_decision(build)["open"]
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize("renames", [[("b2", "b")], [("b2", "b"), ("b3", "b2")], [("b2", "b"), ("b2", "")]], ids=str)
-@pytest.mark.parametrize("backported", [{"limit": LAX}, {}], ids=["relaxed", "exact"])
-def test_a_backport_keeps_the_limit_of_main_after_main_renames_it(tmp_path, monkeypatch, renames, backported):
-    """The rename neither frees a relaxed backport nor blocks an exact one."""
-    start_repository(tmp_path, monkeypatch)
-    git("branch", "release/1")
-    write_scenarios("b", file="more.yaml")
-    commit_and_push()
-    git("checkout", "-q", "release/1")
-    write_scenarios("b", file="more.yaml", **backported)
-    Path("slow.yaml").write_text(MESH % SLOW)
-    build = commit_and_push()
-    imported_run(branch="release/1")
-    imported_run("--file", "more.yaml", *(["--env", "slow.yaml"] if backported else []), branch="release/1")
-    git("checkout", "-q", "main")
-    for name, was in renames:
-        write_scenarios(name, file="more.yaml", more=f"    was: {was}\n" if was else "")
-        commit_and_push()
-    assert list(blocking_codes(build).values()) == (["failed"] if backported else [])
 
 
 @pytest.mark.sample(2)

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import FAST, MESH, SLOW
-from tests.support.gate.real_repository import commit_and_push, gate_decision, imported_run, start_repository
+from tests.support.gate.gate_commands import gate_decision, imported_run
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import FAST, MESH, SLOW
 from tests.support.history.history_builder import crash_results
 from tests.support.run.in_process_cli import command
 

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.model import Decision
 from meshkit_chaos.gate.overrides.model import SIGNATURE_NAMESPACE, Overrides, Proof
 from meshkit_chaos.gate.overrides.signatures import check_signatures
 from tests.support.gate.gate_builders import make_decision, make_history, make_overrides, make_result
-from tests.support.gate.gate_properties_setup import OVERRIDE_TEMPLATE
+from tests.support.gate.override_texts import OVERRIDE_TEMPLATE
 
 pytestmark = pytest.mark.skipif(shutil.which("ssh-keygen") is None, reason="ssh-keygen (OpenSSH) is not installed")
 

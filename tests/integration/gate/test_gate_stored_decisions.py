@@ -5,17 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import MESH, SLOW
-from tests.support.gate.real_repository import (
-    APPROVAL_OPTIONS,
-    REFS,
-    commit_and_push,
-    gate_decision,
-    imported_run,
-    start_repository,
-    write_scenarios,
-)
+from tests.support.gate.gate_commands import APPROVAL_OPTIONS, REFS, gate_decision, imported_run
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import MESH, SLOW, write_scenarios
 from tests.support.run.in_process_cli import command
 
 TWO_OBJECTIVES = "objectives: [{converge: one-leader, within: 2s}, {converge: one-leader, id: sooner, within: 1s}]"
@@ -88,6 +80,7 @@ def test_pull_rejects_a_modified_decision():
     assert command("history", "pull", "results/remote", "--history", "results/other").code == 2
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "names", [["converge-one-leader", "sooner"], ["converge-one-leader sooner"], ["sooner, converge-one-leader"]]
 )
@@ -153,24 +146,13 @@ def import_invalid_run():
     assert (ran.code, command("history", "import", "results/invalid").code) == (2, 0)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("runs", [(import_invalid_run, imported_run), (imported_run, import_invalid_run)])
 def test_an_invalid_run_is_no_dead_end_for_an_override(runs):
     """An override still works before and after an invalid run of another version of the scenario."""
     commit = commit_and_push()
     for run in runs:
         run()
-    assert follow_the_advice(commit) == ["gate"]
-
-
-@pytest.mark.parametrize("objectives", [TWO_OBJECTIVES, "objectives: [{converge: one-leader, id: renamed, within: 2s}]"])
-def test_an_earlier_run_without_the_objective_is_no_dead_end(objectives):
-    """One override opens the gate after main adds or renames an objective and the build is tested again with that file."""
-    commit = commit_and_push()
-    imported_run()
-    file = Path("chaos-scenarios.yaml")
-    file.write_text(file.read_text().replace("objectives: [{converge: one-leader, within: 2s}]", objectives))
-    commit_and_push()
-    imported_run(commit=commit)
     assert follow_the_advice(commit) == ["gate"]
 
 

@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.life_model import FAST, MESH, SLOW
-from tests.support.gate.real_repository import write_scenarios
+from tests.support.gate.sample_project import FAST, MESH, SLOW, write_scenarios
 from tests.support.run.in_process_cli import command
 
 

@@ -1,6 +1,5 @@
 """Tests against a real S3-compatible bucket: as a remote, as the artifact store, and with concurrent create-only writes."""
 
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -13,7 +12,7 @@ from meshkit_chaos.history.opening import open_history_at, open_remote_store
 from meshkit_chaos.history.remote.selection import LAST_RESULTS, PartialPull
 from meshkit_chaos.history.remote.transfer import TransferReport, pull, push
 from meshkit_chaos.history.stores.s3 import BucketStore
-from tests.support.history.bucket_server import BUCKET, run_s3_server, s3_variables
+from tests.support.history.bucket_server import BUCKET, s3_variables, shared_s3_address
 from tests.support.history.history_builder import (
     SECOND,
     START,
@@ -28,10 +27,9 @@ from tests.support.history.history_builder import (
 )
 
 
-@pytest.fixture(scope="module")
-def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with run_s3_server(tmp_path_factory.mktemp("weed")) as running:
-        yield running
+@pytest.fixture
+def address() -> str:
+    return shared_s3_address()
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from tests.support.history.history_builder import all_results, evidence_of, open
 
 
 def test_concurrent_writers_store_each_invocation_once(tmp_path: Path) -> None:
-    """With 200 writers in 8 processes, every invocation is stored exactly once."""
+    """With many writers in several processes, every invocation is stored exactly once."""
     check_concurrent_imports(str(tmp_path / "h"), tmp_path)
 
 

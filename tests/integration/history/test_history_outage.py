@@ -14,7 +14,8 @@ from meshkit_chaos.history.retry import WAIT_VARIABLE, HistoryAway, Retry
 from meshkit_chaos.history.stores import s3 as buckets
 from meshkit_chaos.history.stores.s3 import BucketStore
 from meshkit_chaos.slo import Duration
-from tests.support.gate.gate_repository import SUBJECT_OPTIONS, init_repository, run_and_import
+from tests.support.gate.gate_commands import SUBJECT_OPTIONS, import_standard_run
+from tests.support.gate.git_repository import init_repository
 from tests.support.history import bucket_server
 from tests.support.history.postgres_server import crash_postgres, restart_postgres, run_postgres
 from tests.support.notify.threaded_server import serve_in_thread
@@ -84,7 +85,7 @@ def test_unavailable_bucket_closes_the_gate_but_403_is_a_note(
         return HttpResponse(status=status)
 
     init_repository(tmp_path, monkeypatch)
-    run_and_import("passed")
+    import_standard_run("passed")
     monkeypatch.setattr(buckets, "_RETRIES", {"max_retries": 0})
     with serve_in_thread(bucket) as address:
         for name, value in bucket_server.s3_variables(address).items():

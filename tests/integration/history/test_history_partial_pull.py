@@ -19,8 +19,8 @@ from meshkit_chaos.history.remote.transfer import push
 from meshkit_chaos.history.stores.folder import FolderStore
 from meshkit_chaos.notify.decisions.recurrence import BRANCH_RESULT_LIMIT, TOTAL_RESULT_LIMIT
 from meshkit_chaos.slo import Duration
-from tests.support.gate.life_model import MESH, SCENARIO, SCENARIOS
 from tests.support.gate.life_oracle import Scenario
+from tests.support.gate.sample_project import MESH, SCENARIO, SCENARIOS
 from tests.support.history.history_builder import (
     LOG,
     SECOND,

@@ -23,35 +23,24 @@ from meshkit_chaos.history.store import index_record
 from tests.support.history.concurrency_checks import check_concurrent_imports, check_killed_writers, check_lease_exclusivity
 from tests.support.history.history_builder import (
     RENAMED,
+    SCENARIOS,
     START,
     all_results,
     downgrade_schema,
     evidence_of,
     make_variant,
     open_test_history,
+    schema_differences,
     simulate_crash,
     write_results_dir,
 )
-from tests.support.history.history_database_setup import schema_differences
-from tests.support.history.history_reading_setup import SCENARIOS
-from tests.support.history.postgres_server import run_postgres
-
-
-@pytest.fixture(scope="module")
-def running() -> Iterator[str]:
-    with run_postgres() as url:
-        yield url
+from tests.support.history.postgres_server import create_database
 
 
 @pytest.fixture
-def location(running: str, request: pytest.FixtureRequest) -> str:
-    """Create a separate database for the test and return its URL."""
-    name = f"t{abs(hash(request.node.name))}"
-    engine = sa.create_engine(running.replace("postgresql:", "postgresql+psycopg:"), isolation_level="AUTOCOMMIT")
-    with engine.connect() as connection:
-        connection.execute(sa.text(f"CREATE DATABASE {name}"))
-    engine.dispose()
-    return running.replace("/postgres?", f"/{name}?")
+def location() -> Iterator[str]:
+    with create_database() as url:
+        yield url
 
 
 def test_migrations_match_the_table_definitions(location: str) -> None:
@@ -119,7 +108,7 @@ def test_unusual_values_round_trip_and_roll_back(location: str) -> None:
 
 
 def test_concurrent_writers_store_each_invocation_once(location: str, tmp_path: Path) -> None:
-    """With 200 writers, of which the first also run the migrations, every invocation is stored exactly once."""
+    """With many writers, of which the first also run the migrations, every invocation is stored exactly once."""
     check_concurrent_imports(location, tmp_path)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.history.projects.identity import MAIN_AREA, Project, area_of, normalise_repository_url
-from tests.support.history.postgres_server import run_postgres
+from tests.support.history.postgres_server import create_database
 from tests.support.run.in_process_cli import command, write_scenario_files
 
 ROUTES = """version: 1
@@ -22,7 +22,7 @@ def shared(request, tmp_path, monkeypatch):
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.setenv("MESHKIT_CHAOS_ARTIFACTS", str(tmp_path / "artifacts"))
     if request.param == "postgresql":
-        with run_postgres() as url:
+        with create_database() as url:
             monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", url)
             yield
     else:

@@ -4,9 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import FAST, MESH
-from tests.support.gate.real_repository import commit_and_push, start_repository, write_scenarios
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import FAST, MESH, write_scenarios
 from tests.support.run.in_process_cli import command
 
 

@@ -13,7 +13,7 @@ import pytest
 from meshkit_chaos.notify.channels.teams.adaptive_card import render_card, select_mentions
 from tests.support.notify.chat_contract import CONTRACTS, TEAMS_SOURCE, format_contract, generate_slack_contract
 from tests.support.notify.chat_harness import OCCASIONS, OWNERS
-from tests.support.notify.chat_rendering_properties_setup import HOSTILE_MESSAGE
+from tests.support.notify.hostile_message import HOSTILE_MESSAGE
 
 PARSE_CARD_JS = """
 const cards = require("adaptivecards/dist/adaptivecards.js");

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.life_model import ROUTES
-from tests.support.gate.real_repository import start_repository
+from tests.support.gate.git_repository import start_repository
+from tests.support.gate.sample_project import ROUTES
 from tests.support.history.history_builder import crash_results
 from tests.support.run.in_process_cli import command
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.history.model import PastScenario
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import FAST, MESH, ROUTES, SLOW
-from tests.support.gate.real_repository import REFS, commit_and_push, imported_run, start_repository, write_scenarios
+from tests.support.gate.gate_commands import REFS, imported_run
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import FAST, MESH, ROUTES, SLOW, write_scenarios
 from tests.support.run.in_process_cli import command
 
 TICKETS = """version: 1

@@ -6,16 +6,9 @@ from pathlib import Path
 from meshkit_chaos.gate.model import Decision
 from meshkit_chaos.notify.decisions.gate import decide_gate
 from meshkit_chaos.slo.json_codec import convert
-from tests.support.gate.gate_repository import git
-from tests.support.gate.life_model import MESH, SLOW
-from tests.support.gate.real_repository import (
-    APPROVAL_OPTIONS,
-    REFS,
-    commit_and_push,
-    gate_decision,
-    imported_run,
-    start_repository,
-)
+from tests.support.gate.gate_commands import APPROVAL_OPTIONS, REFS, gate_decision, imported_run
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.sample_project import MESH, SLOW
 from tests.support.notify.notification_simulator import NotifySimulator, occasions
 from tests.support.run.in_process_cli import command
 

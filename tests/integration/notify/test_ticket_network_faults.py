@@ -24,7 +24,6 @@ from meshkit_chaos.notify.tickets.text import delivery_key, has_delivery_marker
 from tests.support.notify.fake_github import FakeGitHub
 from tests.support.notify.threaded_server import Fault
 from tests.support.notify.tracker_harness import TrackerHarness, github, jira, make_action
-from tests.support.thoroughness import sample_cases
 
 FAULTS: tuple[Fault, ...] = (
     "cut-before",
@@ -106,17 +105,9 @@ def run_with_network_faults(folder: Path, kind: str, seed: int) -> int:
     return attempts
 
 
+@pytest.mark.sample(*(f"{seed}-{kind}" for seed in (0, 1) for kind in TRACKERS))
 @pytest.mark.parametrize("kind", sorted(TRACKERS))
-@pytest.mark.parametrize("seed", sample_cases(range(3)))
+@pytest.mark.parametrize("seed", range(33))
 def test_network_faults_lose_and_duplicate_nothing(tmp_path: Path, kind: str, seed: int) -> None:
     """With a third of all requests failing, there is one ticket, each text appears once, and the final state is correct."""
     assert run_with_network_faults(tmp_path, kind, seed) >= 8
-
-
-@pytest.mark.sample(1)
-@pytest.mark.timeout(600)
-@pytest.mark.parametrize("kind", sorted(TRACKERS))
-def test_network_faults_lose_and_duplicate_nothing_for_many_seeds(tmp_path: Path, kind: str) -> None:
-    """For thirty more seeds, there is one ticket, each text appears once, and the final state is correct."""
-    attempts = sum(run_with_network_faults(tmp_path, kind, seed) for seed in range(100, 130))
-    assert attempts > 30 * 10, "the network was broken indeed"

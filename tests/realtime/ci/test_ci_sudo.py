@@ -98,6 +98,7 @@ def test_the_job_gets_root_and_returns_its_files(job):
     assert job.files_of_root() == []
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("words", "rule"), [((), "nobody ALL=(ALL) NOPASSWD: ALL"), (("--sudo",), "root ALL=(ALL) ALL")])
 def test_without_permission_the_scenario_is_not_run(job, words, rule):
     """The job uses sudo only if both its option and the machine allow that."""

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_repository import git
-from tests.support.gate.real_repository import commit_and_push, follow_advice, gate_decision, imported_run, start_repository
+from tests.support.gate.gate_commands import follow_advice, gate_decision, imported_run
+from tests.support.gate.git_repository import commit_and_push, git, start_repository
 from tests.support.run.in_process_cli import command
 
 REDIS = shutil.which("redis-server")
@@ -64,3 +64,41 @@ def test_the_advice_builds_even_if_no_earlier_run_did(tmp_path, monkeypatch):
     Path("chaos-scenarios.yaml").write_text((SCENARIOS % "mesh.yaml").replace("id: a", "id: b"))
     assert follow_advice(commit_and_push())
     assert gate_decision("HEAD")["open"]
+
+
+LAB = """\
+version: 1
+name: lab
+kind: process
+members: [a]
+binaries: {app: {path: app.sh, native: any}}
+command: [sh, "${binary.app}"]
+upgrade: {from: last-release}
+"""
+PROBED = """\
+version: 1
+environment: lab.yaml
+indicators: {up: {probe: {command: [sh, "${environment.dir}/probe.sh"], every: 1s}}}
+scenarios:
+  - id: a
+    title: A member is killed
+    steady_state: {for: 3s, indicators: [up]}
+    steps: [{fault: kill, target: {names: [a]}, hold: 1s}, {wait: 4s}]
+    objectives: [{recover: up, within: 3s, disturbance: optional}]
+"""
+
+
+def test_an_edited_script_or_old_version_is_recorded(tmp_path, monkeypatch):
+    """Neither is a setting of the system, but both change what a pass means."""
+    start_repository(tmp_path, monkeypatch)
+    Path("probe.sh").write_text("#!/bin/sh\nexit 1\n")
+    Path("app.sh").write_text("exec sleep 600\n")
+    Path("lab.yaml").write_text(LAB)
+    Path("chaos-scenarios.yaml").write_text(PROBED)
+    commit_and_push()
+    Path("probe.sh").write_text("#!/bin/sh\nexit 0\n")
+    Path("lab.yaml").write_text(LAB.replace("last-release", "{release: v1}"))
+    imported_run("--allow-commands")
+    (item,) = gate_decision(refs=())["items"]
+    assert item["code"] == "no-objective"
+    assert "a different version of the script probe.sh" in item["sentence"]

@@ -20,7 +20,7 @@ from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
 from meshkit_chaos.notify.channels.protocol import Sender
 from meshkit_chaos.notify.model import Delivered, NotifyAction
 from tests.support.notify.chat_harness import OCCASIONS, make_action, open_test_sender
-from tests.support.notify.chat_rendering_properties_setup import HOSTILE_MESSAGE
+from tests.support.notify.hostile_message import HOSTILE_MESSAGE
 from tests.support.notify.threaded_server import closed_address, serve_in_thread
 
 PROGRAM = "prometheus-alertmanager"

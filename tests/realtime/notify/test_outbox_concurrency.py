@@ -22,7 +22,7 @@ from meshkit_chaos.notify.model import (
 from meshkit_chaos.notify.outbox.table import Outbox, enqueue
 from meshkit_chaos.notify.outbox.workers import RecordingObserver, WorkerOptions, flush
 from meshkit_chaos.slo import Duration
-from tests.support.history.postgres_server import run_postgres
+from tests.support.history.postgres_server import create_database
 from tests.support.notify.scripted_channel import SECOND, make_action
 
 ROWS, THREADS, COURIERS = 60, 12, 6
@@ -97,5 +97,5 @@ def test_each_row_is_sent_by_one_worker_in_sqlite(tmp_path: Path) -> None:
 
 def test_each_row_is_sent_by_one_worker_in_postgresql(tmp_path: Path) -> None:
     """Six workers on a real PostgreSQL server send each row exactly once, skipping rows that others have locked."""
-    with run_postgres() as location:
+    with create_database() as location:
         check_concurrent_delivery(location, tmp_path)

@@ -4,7 +4,6 @@ tracker lists it late.
 
 import contextlib
 import json
-import os
 import random
 import signal
 import sys
@@ -25,8 +24,8 @@ from tests.support.notify.fake_slack import FakeSlack
 from tests.support.notify.sender_killing import KillingHandler, KillPhase, KillPoint, random_kill_point, start_fork_server
 from tests.support.notify.threaded_server import serve_in_thread
 from tests.support.notify.tracker_harness import TOKEN, make_action
+from tests.support.thoroughness import thorough
 
-KILL_COUNT = int(os.environ.get("MESHKIT_CHAOS_DEATHS", "50"))
 ROUTES = """
 version: 1
 project: mesh
@@ -121,14 +120,9 @@ def count_messages(fake: FakeSlack, causes: int) -> Counter[int]:
     return Counter({number: sum(f"cause {number:03d}" in text for text in texts) for number in (*range(causes), 999)})
 
 
-@pytest.mark.sample(1)
-@pytest.mark.parametrize(
-    ("channel", "times"),
-    [
-        pytest.param(HOOK, 24, id="webhook-often", marks=pytest.mark.timeout(900)),
-        pytest.param(BOT, 24, id="bot-often", marks=pytest.mark.timeout(900)),
-    ],
-)
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("channel", [HOOK, BOT], ids=["webhook", "bot"])
+@pytest.mark.parametrize("times", [24 if thorough() else 6])
 def test_chat_delivery_guarantees_hold_when_senders_are_killed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, channel: str, times: int
 ) -> None:
@@ -159,15 +153,12 @@ def print_statistics(text: str) -> None:
     sys.stdout.write(f"\n{text}\n")
 
 
-@pytest.mark.sample(1)
-@pytest.mark.parametrize(
-    ("times", "seed"),
-    [pytest.param(50, seed, marks=pytest.mark.timeout(900)) for seed in range(1, 1 + KILL_COUNT // 50)],
-)
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(("times", "seed"), [(50, seed) for seed in range(1, 5)] if thorough() else [(8, 1)])
 def test_one_ticket_for_each_cause_whenever_the_sender_dies(tmp_path: Path, times: int, seed: int) -> None:
     """With senders killed at seeded points and a tracker that lists issues two seconds late, no ticket is lost or duplicated.
 
-    ``MESHKIT_CHAOS_DEATHS=200`` runs four trials of fifty kills, because one longer trial would hit GitHub's hourly creation
+    A thorough run has four trials of fifty kills, because one longer trial would hit GitHub's hourly creation
     limit.
     """
     with open_trial(tmp_path, listed_after=2.0, lag="3s") as found:

@@ -11,7 +11,7 @@ import pytest
 
 from meshkit_chaos.dashboard.export import export_site as export
 from tests.support.history.history_builder import open_test_history
-from tests.support.history.postgres_server import run_postgres
+from tests.support.history.postgres_server import create_database
 
 if TYPE_CHECKING:
     from tests.support.dashboard.browser_test_site import BrowserTestSite
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 def location(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
     """The location of an empty history, in SQLite or PostgreSQL."""
     if request.param == "postgres":
-        with run_postgres() as url:
+        with create_database() as url:
             yield url
     else:
         with open_test_history(tmp_path / "history"):

@@ -25,38 +25,8 @@ import pytest
 
 from meshkit_chaos.cli import app
 from tests.support.gate.life_oracle import CLUSTERS, DAY, HOUR, Commit, Life, Override, Result, Scenario
+from tests.support.gate.sample_project import FAST, LAX, MESH, POLICY, SCENARIO, SCENARIOS, SLOW, STRICT
 
-FAST, SLOW, STRICT, LAX = 1, 3, 2, 5
-POLICY = 'version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ["*"]}]\n'
-ROUTES = """version: 1
-project: %s
-channels: [{id: chat, webhook: {url: {env: HOOK}, secret: {env: HOOK_SECRET}}}]
-routes: [{id: all, to: [chat]}]
-"""
-MESH = """version: 1
-name: sim
-kind: simulated
-members: {count: 3, name: "node-${index}"}
-ports: [client]
-roles:
-  leader:
-    http: {method: POST, url: "http://${member.host}:${member.port.client}/v3/maintenance/status", body: "{}", path: leader,
-           equals_path: header.member_id}
-metrics: {url: "http://${member.host}:${member.port.client}/metrics", every: 500ms}
-simulated: {election: %ds, rejoin: 200ms}
-"""
-SCENARIOS = """version: 1
-environment: mesh.yaml
-indicators:
-  one-leader: {promql: sum(etcd_server_is_leader), good: "== 1"}
-scenarios:
-"""
-SCENARIO = """  - id: {one.id}
-    title: A killed leader is replaced
-    steady_state: {{for: 2s, indicators: [one-leader]}}
-    steps: [{{fault: kill, id: dies, target: {{role: leader}}, hold: {one.hold}s}}]
-    objectives: [{{converge: one-leader, within: {one.limit}s}}]
-"""
 PROJECT = """version: 1
 clusters: [{id: eu, environment: mesh.yaml}, {id: us, environment: us.yaml}]
 stamps: [mesh.yaml, us.yaml]
@@ -119,7 +89,7 @@ class Repository:
     def git(self, *words: str) -> str:
         dates = dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), f"{int(self.clock.now)} +0000")
         return subprocess.run(
-            ["git", *words], check=True, capture_output=True, text=True, env=os.environ | dates
+            ["git", "-c", "maintenance.auto=false", *words], check=True, capture_output=True, text=True, env=os.environ | dates
         ).stdout.strip()
 
     def tool(self, *words: str) -> tuple[int, str]:

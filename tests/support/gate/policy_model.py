@@ -10,8 +10,9 @@ import shlex
 from itertools import pairwise
 from pathlib import Path
 
-from tests.support.gate.life_model import FAST, MESH, Repository, main
+from tests.support.gate.life_model import Repository, main
 from tests.support.gate.life_oracle import Commit
+from tests.support.gate.sample_project import FAST, MESH
 
 BEHAVIOURS = {
     "healthy": "election: 700ms",

@@ -1,6 +1,8 @@
 """A real S3-compatible server (SeaweedFS) with one bucket, run on loopback for tests."""
 
+import atexit
 import contextlib
+import functools
 import json
 import os
 import select
@@ -9,6 +11,7 @@ import socket
 import socketserver
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -38,6 +41,15 @@ def free_ports(count: int) -> list[int]:
         if len(found) == count:
             return found
     raise AssertionError("no free ports")
+
+
+@functools.cache
+def shared_s3_address() -> str:
+    """Return the endpoint of the server that all tests of this process share. Each test needs its own prefix."""
+    stack = contextlib.ExitStack()
+    address = stack.enter_context(run_s3_server(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="s3-")))))
+    atexit.register(stack.close)
+    return address
 
 
 @contextlib.contextmanager

@@ -10,15 +10,15 @@ from meshkit_chaos.history.opening import open_history_at
 from meshkit_chaos.slo import Duration
 from tests.support.history.history_builder import all_results
 from tests.support.history.writer_processes import kill, start_writer, write_distinct_results
-
-PROCESSES, THREADS = 8, 25
+from tests.support.thoroughness import thorough
 
 
 def check_concurrent_imports(location: str, folder: Path) -> None:
-    """Import 100 invocations twice each, with 8 processes of 25 threads, and assert that each is stored once."""
-    outs = write_distinct_results(folder / "outs", PROCESSES * THREADS // 2)
-    shares = [order[start::4] for order in (outs, outs[::-1]) for start in range(4)]
-    writers = [start_writer(location, folder / "artifacts", share, threads=THREADS) for share in shares]
+    """Import invocations twice each, from several processes with many threads, and assert that each is stored once."""
+    pairs, threads = (4, 25) if thorough() else (1, 12)
+    outs = write_distinct_results(folder / "outs", pairs * threads)
+    shares = [order[start::pairs] for order in (outs, outs[::-1]) for start in range(pairs)]
+    writers = [start_writer(location, folder / "artifacts", share, threads=threads) for share in shares]
     ended = [(process, *process.communicate(timeout=300)) for process in writers]
     statuses = []
     for process, out, error in ended:

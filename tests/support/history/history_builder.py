@@ -14,12 +14,15 @@ from itertools import takewhile
 from pathlib import Path
 
 import sqlalchemy as sa
+from alembic.autogenerate import compare_metadata
+from alembic.migration import MigrationContext
 
 from meshkit_chaos.base.clock import Clock, ManualClock, ulid
 from meshkit_chaos.history.files.bundles import collect_evidence, write_evidence
 from meshkit_chaos.history.files.inventory import StoredFiles
 from meshkit_chaos.history.index import tables as t
-from meshkit_chaos.history.index.database import open_sqlite
+from meshkit_chaos.history.index.database import Database, open_sqlite
+from meshkit_chaos.history.index.tables import metadata
 from meshkit_chaos.history.index.writes import delete_invocation
 from meshkit_chaos.history.maintenance.retention import (
     RetentionRules,
@@ -62,9 +65,11 @@ def evidence_of(text: str | None = None) -> Evidence:
     return dict(_run_cached(text or scenario_file_text()))
 
 
-def make_variant(evidence: Mapping[str, bytes], number: int, *, subject: str = "1", invocation: str | None = None) -> Evidence:
-    """Return a copy of the evidence as a different invocation that started ``number`` seconds after ``START``."""
-    clock = ManualClock(wall_ns=START + number * SECOND)
+def make_variant(
+    evidence: Mapping[str, bytes], number: int = 0, *, at: int = START, subject: str = "1", invocation: str | None = None
+) -> Evidence:
+    """Return a copy of the evidence as a different invocation that started ``number`` seconds after ``at``."""
+    clock = ManualClock(wall_ns=at + number * SECOND)
     log = evidence[LOG].decode()
     old = set(re.findall(r'"(?:invocation|run)":"([0-9A-Z]{26})"', log))
     found = re.search(r'"invocation":"([0-9A-Z]{26})"', log)
@@ -167,3 +172,12 @@ def prune_as_an_earlier_release(history: History, invocation: str) -> None:
         connection.execute(sa.insert(t.pruned), [{"invocation": invocation, "at": START}])
         connection.execute(sa.insert(t.pruned_failures), [{"invocation": invocation, "failures": encode(failures).decode()}])
     history.store.change({name: None for name in history.store.names() if invocation in name})
+
+
+SCENARIOS = ("a", "b-1", "b-10", "c")
+
+
+def schema_differences(database: Database) -> list[object]:
+    """Return the differences between the database's schema and the table definitions."""
+    with database.reading() as connection:
+        return list(compare_metadata(MigrationContext.configure(connection), metadata))

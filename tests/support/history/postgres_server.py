@@ -1,6 +1,9 @@
 """A real PostgreSQL server for tests, run by an unprivileged user on a Unix socket in a temporary directory."""
 
+import atexit
 import contextlib
+import functools
+import itertools
 import os
 import pwd
 import shutil
@@ -11,7 +14,11 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg
 import pytest
+
+_numbers = itertools.count()
+_until_exit = contextlib.ExitStack()
 
 
 def find_postgres_bin() -> Path | None:
@@ -21,27 +28,49 @@ def find_postgres_bin() -> Path | None:
 
 
 @contextlib.contextmanager
+def create_database() -> Iterator[str]:
+    """Yield the URL of an empty database on the server that all tests of this process share."""
+    server, name = _start_shared_server(), f"test_{next(_numbers)}"
+    with psycopg.connect(server, autocommit=True) as connection:
+        connection.execute(f"CREATE DATABASE {name}")
+    yield server.replace("/postgres?", f"/{name}?")
+
+
+@functools.cache
+def _start_shared_server() -> str:
+    return _until_exit.enter_context(run_postgres())
+
+
+@contextlib.contextmanager
 def run_postgres(**settings: object) -> Iterator[str]:
-    """Run a temporary server with the given settings and yield its URL. Skip the test if PostgreSQL is not installed."""
+    """Run a server of its own for a test that stops or configures it, and yield its URL."""
     where = find_postgres_bin()
     if where is None:
         pytest.skip("no PostgreSQL server: apt package postgresql")
-    user = "nobody" if os.getuid() == 0 else pwd.getpwuid(os.getuid()).pw_name
-    folder = Path(tempfile.mkdtemp(prefix="pg-"))
-    if os.getuid() == 0:
-        shutil.chown(folder, user)
-    as_user = {"user": user, "group": pwd.getpwnam(user).pw_gid, "extra_groups": []} if os.getuid() == 0 else {}
-    environment = {"PATH": os.environ["PATH"], "LC_ALL": "C", "HOME": str(folder)}
-    data = folder / "data"
-    try:
-        subprocess.run(
-            [where / "initdb", "--pgdata", data, "--username", "chaos", "--auth", "trust", "--encoding", "UTF8", "--no-sync"],
-            check=True, capture_output=True, cwd=folder, env=environment, timeout=300, **as_user,  # type: ignore[call-overload]  # as_user has mixed value types
-        )  # fmt: skip
-        with _serve_data_dir(where, data, folder, environment=environment, as_user=as_user, **settings) as url:
+    with _create_folder() as (folder, as_user):
+        subprocess.run(["cp", "-a", _initialise_cluster(where), folder], check=True)
+        with _serve_data_dir(where, folder / "data", folder, environment={"LC_ALL": "C"}, as_user=as_user, **settings) as url:
             yield url
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
+
+
+@functools.cache
+def _initialise_cluster(where: Path) -> Path:
+    folder, as_user = _until_exit.enter_context(_create_folder())
+    command = [where / "initdb", "--pgdata=data", "--username=chaos", "--auth=trust", "--encoding=UTF8", "--no-sync"]
+    subprocess.run(command, check=True, capture_output=True, cwd=folder, env={"LC_ALL": "C"}, timeout=300, **as_user)
+    atexit.register(_until_exit.close)
+    return folder / "data"
+
+
+@contextlib.contextmanager
+def _create_folder() -> Iterator[tuple[Path, dict[str, object]]]:
+    """Yield a temporary directory, and the arguments that start a process as its owner. PostgreSQL rejects root."""
+    with tempfile.TemporaryDirectory(prefix="pg-", ignore_cleanup_errors=True) as folder:
+        if os.getuid() != 0:
+            yield Path(folder), {}
+            return
+        shutil.chown(folder, "nobody")
+        yield Path(folder), {"user": "nobody", "group": pwd.getpwnam("nobody").pw_gid, "extra_groups": []}
 
 
 def crash_postgres(url: str) -> None:
@@ -109,19 +138,18 @@ def wait_for_replica(url: str, copy: str) -> None:
         return subprocess.run(asked, check=True, capture_output=True, text=True, timeout=300).stdout.strip()
 
     written = run_query(url, "SELECT pg_current_wal_flush_lsn()")
-    for _ in range(100):
+    for _ in range(1200):
         if run_query(copy, f"SELECT pg_last_wal_replay_lsn() >= '{written}'") == "t":
             return
-        subprocess.run(["sleep", "0.05"], check=False, timeout=5)
+        time.sleep(0.1)
     raise AssertionError("the replica did not follow")
 
 
 def wait_until_ready(where: Path, folder: Path) -> None:
     """Poll ``pg_isready`` until the server accepts connections."""
-    for _ in range(300):
+    for _ in range(1200):
         arguments = [where / "pg_isready", "--host", folder, "--timeout", "1"]
         if subprocess.run(arguments, capture_output=True, check=False).returncode == 0:
             return
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            subprocess.run(["sleep", "0.3"], check=False, timeout=5)
+        time.sleep(0.1)
     raise AssertionError("PostgreSQL did not come up")

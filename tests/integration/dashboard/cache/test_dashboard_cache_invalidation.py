@@ -15,7 +15,7 @@ from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.history.index import writes
 from meshkit_chaos.history.model import OverviewReader
-from tests.support.dashboard.cache.dashboard_cache_invalidation_setup import (
+from tests.support.dashboard.cache_harness import (
     CHANGE_SEQUENCE,
     SCENARIOS,
     HistoryChange,
@@ -25,7 +25,7 @@ from tests.support.dashboard.cache.dashboard_cache_invalidation_setup import (
 )
 from tests.support.gate.gate_builders import NOW, make_policy
 from tests.support.history.history_builder import open_test_history
-from tests.support.history.postgres_server import run_postgres
+from tests.support.history.postgres_server import create_database
 from tests.support.thoroughness import examples, thorough
 
 POLICY = b"""version: 1
@@ -114,7 +114,7 @@ def test_results_without_runs_keep_announced_order(location: str, tmp_path: Path
 
 def test_out_of_order_commit_is_not_missed(tmp_path: Path) -> None:
     """PostgreSQL transactions may commit in a different order than they began. Each is shown once it is visible."""
-    with run_postgres() as url, open_cache_harness(url, tmp_path) as held:
+    with create_database() as url, open_cache_harness(url, tmp_path) as held:
         with held.writer.writing() as slow:
             writes.put_invocation(slow, *build_ingested_invocation(CHANGE_SEQUENCE[0]), bundle="b")
             held.do(CHANGE_SEQUENCE[1])
@@ -125,7 +125,7 @@ def test_out_of_order_commit_is_not_missed(tmp_path: Path) -> None:
 
 def test_writes_to_other_tables_keep_the_cache_in_postgresql(tmp_path: Path) -> None:
     """Other applications on the same server must not make the gate decide again and again."""
-    with run_postgres() as url, open_cache_harness(url, tmp_path) as held:
+    with create_database() as url, open_cache_harness(url, tmp_path) as held:
         before = held.kept
         held.do(HistoryChange("deliver", 0))
         assert held.kept is before

@@ -15,7 +15,7 @@ from meshkit_chaos.history.index import writes
 from meshkit_chaos.history.index.database import Database
 from meshkit_chaos.history.index.tables import results
 from meshkit_chaos.history.opening import open_history_at
-from tests.support.dashboard.cache.dashboard_cache_invalidation_setup import (
+from tests.support.dashboard.cache_harness import (
     CHANGE_SEQUENCE,
     CacheHarness,
     HistoryChange,
@@ -25,7 +25,13 @@ from tests.support.dashboard.cache.dashboard_cache_invalidation_setup import (
 )
 from tests.support.gate.gate_builders import NOW
 from tests.support.history.history_builder import open_test_history
-from tests.support.history.postgres_server import find_postgres_bin, run_postgres, run_standby, wait_for_replica
+from tests.support.history.postgres_server import (
+    create_database,
+    find_postgres_bin,
+    run_postgres,
+    run_standby,
+    wait_for_replica,
+)
 
 
 @contextlib.contextmanager
@@ -108,7 +114,7 @@ def test_missing_trigger_invalidates_whole_cache(location: str, tmp_path: Path) 
 @pytest.mark.parametrize("whole", [True, False], ids=["one-transaction", "step-by-step"])
 def test_restored_dump_is_reloaded(tmp_path: Path, whole: bool) -> None:
     """A restored dump is reloaded, although all its change records are older than the last query."""
-    with run_postgres() as url, open_cache_harness(url, tmp_path) as held:
+    with create_database() as url, open_cache_harness(url, tmp_path) as held:
         held.do(CHANGE_SEQUENCE[0])
         dump = subprocess.run([find_postgres_bin() / "pg_dump", "--clean", url], check=True, capture_output=True).stdout
         held.do(HistoryChange("ingest", 2, ("pass", "fail", "pass")))
@@ -124,7 +130,7 @@ def test_restored_dump_is_reloaded(tmp_path: Path, whole: bool) -> None:
 
 def test_truncated_tables_are_reloaded(tmp_path: Path) -> None:
     """The cache notices a truncated table, although PostgreSQL's TRUNCATE fires no row triggers."""
-    with run_postgres() as url, open_cache_harness(url, tmp_path) as held:
+    with create_database() as url, open_cache_harness(url, tmp_path) as held:
         held.do(CHANGE_SEQUENCE[0])
         assert len(held.kept.newest(9)) == 1
         with held.writer.writing() as connection:
@@ -174,7 +180,7 @@ GRANT_STATEMENTS = (
 
 def test_change_tracking_works_with_minimal_privileges(tmp_path: Path) -> None:
     """Change tracking works for a writer that cannot create tables and for a reader that can only select."""
-    with run_postgres() as url, open_cache_harness(url, tmp_path) as owned, contextlib.ExitStack() as stack:
+    with create_database() as url, open_cache_harness(url, tmp_path) as owned, contextlib.ExitStack() as stack:
         with owned.writer.writing() as connection:
             for statement in GRANT_STATEMENTS:
                 connection.exec_driver_sql(statement)
@@ -193,7 +199,7 @@ def test_change_tracking_works_with_minimal_privileges(tmp_path: Path) -> None:
 
 def test_cache_sees_rows_from_logical_replication(tmp_path: Path) -> None:
     """The cache sees rows from a subscription, although they carry another server's transaction ids and fire no trigger."""
-    with run_postgres() as url, open_cache_harness(url, tmp_path) as held:
+    with create_database() as url, open_cache_harness(url, tmp_path) as held:
         held.do(CHANGE_SEQUENCE[0])
         assert len(held.kept.newest(9)) == 1
         with held.writer.writing() as connection:

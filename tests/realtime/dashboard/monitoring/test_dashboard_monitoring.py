@@ -17,11 +17,10 @@ import sqlalchemy as sa
 from meshkit_chaos.base.clock import ManualClock
 from meshkit_chaos.dashboard.monitoring.grafana import build_grafana_dashboard, render_alert_rules
 from meshkit_chaos.history.opening import open_history_at
-from tests.support.dashboard.dashboard_pages_setup import HOSTILE, NIGHTLY_POLICY
 from tests.support.dashboard.dashboard_server import serve_history
-from tests.support.dashboard.monitoring.dashboard_feeds_setup import make_status_feeds
+from tests.support.dashboard.status_feeds import HOSTILE, NIGHTLY_POLICY, make_status_feeds
 from tests.support.history.history_builder import START, TWO_SCENARIOS, evidence_of, make_variant, write_results_dir
-from tests.support.history.postgres_server import run_postgres
+from tests.support.history.postgres_server import create_database
 
 pytestmark = pytest.mark.skipif(shutil.which("promtool") is None, reason="apt-get install prometheus: a real one is asked")
 
@@ -74,7 +73,7 @@ def test_no_panel_is_empty(tmp_path: Path) -> None:
     """
     (tmp_path / "chaos-gate.yaml").write_bytes(NIGHTLY_POLICY)
     with (
-        run_postgres() as place,
+        create_database() as place,
         open_history_at(place, ManualClock(wall_ns=START), artifacts=str(tmp_path / "artifacts")) as held,
     ):
         for number in range(3):

@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.dashboard.dashboard_server import serve_history
 from tests.support.history.history_builder import TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
+from tests.support.thoroughness import examples
 
 PROGRAM = Path(sys.executable).with_name("schemathesis")
 pytestmark = [
@@ -30,7 +31,7 @@ def test_generated_requests_do_not_break_the_api(tmp_path: Path) -> None:
             done = subprocess.run(
                 [
                     *(str(PROGRAM), "run", str(tmp_path / "openapi.json")),
-                    *("--url", f"http://127.0.0.1:{client.port}", "--max-examples", "30", "--no-color"),
+                    *("--url", f"http://127.0.0.1:{client.port}", "--max-examples", str(examples(30)), "--no-color"),
                     *("--checks", "not_a_server_error,status_code_conformance,content_type_conformance"),
                     *("--checks", "response_schema_conformance,negative_data_rejection"),
                     "--generation-deterministic",
