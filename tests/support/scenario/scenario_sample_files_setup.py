@@ -9,10 +9,10 @@ from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.lint.exported_series import ExportedSeries
 from meshkit_chaos.scenario.loading import LoadResult, load_environment, load_scenarios
 from meshkit_chaos.scenario.testing.loading import load_tests
-from tests.support.paths import SUPPORT
+from tests.support.paths import ROOT, SUPPORT
 
 HERE = SUPPORT / "scenario"
-DEMO = HERE.parents[1] / "src" / "meshkit_chaos" / "demo"
+DEMO = ROOT / "src/meshkit_chaos/demo"
 MESH = """version: 1
 indicators: {shards: {promql: sum(mesh_shards_owned), good: "== 12"}}
 scenarios:

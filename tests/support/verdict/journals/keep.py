@@ -12,6 +12,7 @@ from pathlib import Path
 
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.files import JOURNAL, SAMPLES, read_journal
+from tests.support.paths import ROOT
 from tests.support.verdict.journals.archived_records import EXPECTED, encoded_verdict
 
 HERE = Path(__file__).parent
@@ -29,7 +30,7 @@ def keep(run: Path, name: str, why: str) -> Path:
             shutil.copyfile(run / SAMPLES / entry.event.block, folder / SAMPLES / entry.event.block)
     (folder / "README").write_text(why.strip() + "\n", encoding="utf-8")
     size = sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
-    places = (b"/home/", b"/root/", b"/Users/", str(HERE.parents[2]).encode())
+    places = (b"/home/", b"/root/", b"/Users/", str(ROOT).encode())
     private = [text for text in places if text in (folder / JOURNAL).read_bytes()]
     if size > MAX_BYTES or private:
         shutil.rmtree(folder)
