@@ -66,12 +66,16 @@ def shell(tmp_path):
 def test_a_regression_closes_the_gate_that_the_commit_before_it_opened(shell):
     """A server that restarts after a kill may be released. One that finds its own stale lock is blocked, with that cause."""
     commit = "cat >start.sh && git add -A && git commit -q -m 'Change the start'"
-    check = "meshkit-chaos history import chaos-results >&2 && meshkit-chaos gate check --subject commit=$(git rev-parse HEAD) --format json"
+    run = "meshkit-chaos run --out chaos-results/$(git rev-parse HEAD)"
+    store = "meshkit-chaos history import chaos-results/$(git rev-parse HEAD)"
+    check = "meshkit-chaos gate check --subject commit=$(git rev-parse HEAD) --format json"
 
     shell(commit, given=HEALTHY)
-    shell("meshkit-chaos run")
+    shell(run)
+    shell(store)
     assert json.loads(shell(check).stdout)["open"]
 
     shell(commit, given=KEEPS_ITS_LOCK)
-    shell("meshkit-chaos run", code=1)
+    shell(run, code=1)
+    shell(store)
     assert "member.failed-start" in shell(check, code=1).stdout

@@ -1,0 +1,14 @@
+"""Builders, fixtures and sample values for ``test_environment_state_and_templates.py`` and the tests that build on it."""
+
+LAB = """
+version: 1
+name: lab
+kind: process
+vars: {extra: none}
+members: {count: 3, name: "node-${index}"}
+ports: [client, peer]
+command: [sleep, "${member.port.client}", "${joined.all}", "${var.extra}", "${member.index}"]
+joined:
+  all: {item: "${member.name}=${member.host}:${member.port.peer}", separator: ";"}
+logs: [data/extra.log]
+"""
