@@ -29,7 +29,8 @@ scenarios:
     title: A killed server answers again
     steady_state: {for: 1s, within: 60s, indicators: [answers]}
     steps: [{fault: kill, target: {names: [a]}, hold: 1s}]
-    objectives: [{recover: answers, within: 60s, settle: 300ms}]
+    objectives: [{recover: answers, within: 8s, settle: 300ms}]
+    rollback: {within: 4s}
 """,
     "chaos-gate.yaml": "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: [killed]}]\n",
     ".gitignore": "chaos-results/\nchaos-history/\n",
@@ -66,7 +67,7 @@ def shell(tmp_path):
 def test_a_regression_closes_the_gate_that_the_commit_before_it_opened(shell):
     """A server that restarts after a kill may be released. One that finds its own stale lock is blocked, with that cause."""
     commit = "cat >start.sh && git add -A && git commit -q -m 'Change the start'"
-    run = "meshkit-chaos run --out chaos-results/$(git rev-parse HEAD)"
+    run = "meshkit-chaos run --subject commit=$(git rev-parse HEAD) --out chaos-results/$(git rev-parse HEAD)"
     store = "meshkit-chaos history import chaos-results/$(git rev-parse HEAD)"
     check = "meshkit-chaos gate check --subject commit=$(git rev-parse HEAD) --format json"
 

@@ -105,6 +105,7 @@ KILL, SLOW = CATALOGUE["kill"], CATALOGUE["latency"]
     [
         (replace(KILL, effect=lambda *_: None), "it is seen to bite"),
         (replace(KILL, effect=lambda *_: "never"), "it is seen to bite"),
+        (replace(KILL, effect=lambda *_: ""), "it is seen to bite"),
         (replace(KILL, revert=lambda _: ()), "it does what it declares"),
         (replace(KILL, revert=lambda aim: (Resume(aim.targets[0]),)), "it does what it declares"),
         (replace(KILL, inject=lambda _: (Kill("node-1"), Kill("node-2"))), "it does what it declares"),

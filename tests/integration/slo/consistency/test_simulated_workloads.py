@@ -22,75 +22,19 @@ from meshkit_chaos.report.charts.axes import TimeAxis
 from meshkit_chaos.report.charts.timeline import draw_timeline
 from meshkit_chaos.report.console import _describe_other_objectives
 from meshkit_chaos.report.html.views import _summarise_untimed_finding
-from meshkit_chaos.run.scenario_tests.runner import simulate_scenario
 from meshkit_chaos.run.workloads.operations import OperationChooser
-from meshkit_chaos.scenario.input_files import load_scenarios_and_environment
 from meshkit_chaos.scenario.loading import load_scenarios
-from meshkit_chaos.scenario.testing.loading import load_tests
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.slo import CheckResult
 from meshkit_chaos.slo.consistency.edn import parse_edn
 from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Workload
 from tests.support.run.in_process_cli import command
+from tests.support.slo.consistency.workload_runs import OPERATIONS, make_workload, project, simulate, write_scenarios
 
-OPERATIONS = {
-    "set": ["add", "read"],
-    "register": ["read", "write", "cas"],
-    "queue": ["enqueue", "dequeue"],
-    "log": ["enqueue", "drain"],
-    "stream": ["enqueue", "read"],
-    "lock": ["acquire", "release"],
-    "claims": ["claim"],
-}
+__all__ = ["project"]  # fixtures
+
 REQUEST = {"address": "${member.host}:1", "send": "${key} ${value}", "expect": "ok", "until": "\n"}
 READ = {"tcp": REQUEST | {"send": "${key}"}, "value": {"pattern": "([0-9]+)"}}
-
-
-@pytest.fixture(autouse=True)
-def project(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
-    assert command("init", "--simulated").code == 0
-
-
-def make_workload(kind):
-    model = {"log": "queue", "stream": "queue", "claims": "lock"}.get(kind, kind)
-    program = {"command": ["client"], "operations": OPERATIONS[kind]}
-    return {"model": model, "every": "100ms", "program": program} | ({"members": "each"} if kind == "claims" else {})
-
-
-def write_scenarios(*invariants, workload=None, indicators=None, **scenario):
-    """Write a file in which the leader is killed for 4 s, with these invariants as defaults."""
-    own = {"one-leader": {"promql": "sum(etcd_server_is_leader)", "good": "== 1"}}
-    if {"always": "at-most-one"}.items() <= next(iter(invariants), {}).items():
-        own["at-most-one"] = {"promql": "sum(etcd_server_is_leader)", "good": "<= 1"}
-    steps = [{"fault": "kill", "target": {"role": "leader"}, "hold": "4s"}]
-    killed = {
-        "id": "killed",
-        "title": "Killed",
-        "steps": steps,
-        "objectives": [{"converge": "one-leader", "within": "20s", "flaps": "allowed"}],
-    }
-    file = {
-        "version": 1,
-        "environment": "simulated-mesh.yaml",
-        "defaults": {
-            "steady_state": {"for": "2s", "within": "9s", "indicators": ["one-leader"]},
-            "invariants": list(invariants),
-        },
-        "indicators": own | (indicators or {}),
-        "scenarios": [killed | scenario],
-    }
-    Path("chaos-scenarios.yaml").write_text(yaml.safe_dump(file | ({"workloads": {"data": workload}} if workload else {})))
-
-
-def simulate(world):
-    """Run the scenario in a scripted world, and return its findings by id. The record is in ``run``."""
-    scenarios, environment, _ = load_scenarios_and_environment(Path("chaos-scenarios.yaml"), None)
-    text = f"{{version: 1, scenarios: chaos-scenarios.yaml, tests: [{{scenario: killed, world: {{{world}}}, expect: pass}}]}}"
-    (test,) = load_tests(text.encode(), path="t.yaml").value.tests
-    verdict = simulate_scenario(scenarios.scenarios[0], test.world, environment, folder=Path("run"))
-    return {finding.id: finding for finding in verdict.findings}
 
 
 @pytest.mark.sample(2)
@@ -863,44 +807,6 @@ def test_a_pass_names_the_faulted_members_that_clients_avoided(members):
 
 
 @pytest.mark.sample(2)
-@pytest.mark.parametrize(("batch", "copies"), [(1, 1), (20, 1), (1, 2), (20, 2), (10**6, 2), (100, 3)])
-def test_a_drain_that_delivers_a_batch_again_is_not_a_log(monkeypatch, batch, copies):
-    """Only the primary answers. The queue is drained to its end, and the second deliveries are the only anomaly."""
-    apply, drains = WorkloadStore.apply, count()
-
-    def deliver_in_batches(store, model, member, request, behaviour):
-        if request.f != "drain":
-            return apply(store, model, member, request, behaviour)
-        if not member.endswith("2"):
-            return Reply("fail", error="read-only")
-        return Reply("ok", store.values[request.key][next(drains) // copies * batch :][:batch])
-
-    monkeypatch.setattr(WorkloadStore, "apply", deliver_in_batches)
-    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
-    finding = simulate("")["consistent-data"]
-    assert (finding.verdict, set(finding.history.anomalies)) == (("fail", {"duplicated"}) if copies > 1 else ("pass", set()))
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(("stuck", "batch"), [(1, 10**6), (1, 20), (5, 50), (100, 10**6)])
-def test_messages_that_no_drain_removes_are_duplicates(monkeypatch, stuck, batch):
-    """The other messages were delivered, so they are not lost."""
-    apply, waiting = WorkloadStore.apply, []
-
-    def keep_first(store, model, member, request, behaviour):
-        reply = apply(store, model, member, request, behaviour)
-        if request.value is not None or reply.outcome != "ok":
-            return reply
-        waiting.extend(reply.value)
-        taken, waiting[stuck:] = waiting[:batch], waiting[batch:]
-        return Reply("ok", taken)
-
-    monkeypatch.setattr(WorkloadStore, "apply", keep_first)
-    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
-    assert simulate("")["consistent-data"].history.anomalies == {"duplicated": stuck}
-
-
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(("deposed", "answers"), [("1", 2), ("1", 5), ("2", 1), ("3", 4)])
 def test_the_longer_log_of_a_deposed_primary_shows_a_loss(monkeypatch, deposed, answers):
     """One member still has the last ten messages in its first ``answers`` drains."""
@@ -1265,50 +1171,6 @@ def test_each_key_gets_time_for_its_values_to_appear(monkeypatch, kind, keys):
     monkeypatch.setattr(WorkloadStore, "apply", repair_on_read)
     write_scenarios({"consistent": "data"}, workload=make_workload(kind) | {"keys": keys})
     assert simulate("")["consistent-data"].verdict == "pass"
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(
-    ("batch", "pause_s", "dropped", "verdict"),
-    [(50, 0.1, 0, "pass"), (200, 2, 0, "pass"), (1, 2, 0, "inconclusive"), (50, 0.1, 7, "fail")],
-)
-def test_an_empty_batch_does_not_end_a_drain(monkeypatch, batch, pause_s, dropped, verdict):
-    """The queue hands out one batch at a time, and nothing in between."""
-    apply, waiting, ready = WorkloadStore.apply, [], [0]
-
-    def pace(store, model, member, request, behaviour):
-        reply = apply(store, model, member, request, behaviour)
-        if request.value is not None or reply.outcome != "ok":
-            return reply
-        waiting.extend(reply.value[dropped:])
-        if (now := asyncio.get_running_loop().time()) < ready[0]:
-            return Reply("ok", [])
-        ready[0], taken, waiting[:] = now + pause_s, waiting[:batch], waiting[batch:]
-        return Reply("ok", taken)
-
-    monkeypatch.setattr(WorkloadStore, "apply", pace)
-    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
-    finding = simulate("")["consistent-data"]
-    assert (finding.verdict, finding.history.anomalies.get("lost", 0)) == (verdict, dropped)
-
-
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(("batch", "left"), [(7, 0), (50, 0), (200, 0), (50, 60)])
-def test_an_unanswered_drain_may_have_taken_the_last_batch(monkeypatch, batch, left):
-    """The response is lost for the batches after which at most ``left`` messages remain."""
-    apply, waiting = WorkloadStore.apply, []
-
-    def lose_response(store, model, member, request, behaviour):
-        reply = apply(store, model, member, request, behaviour)
-        if request.value is not None or reply.outcome != "ok":
-            return reply
-        waiting.extend(reply.value)
-        taken, waiting[:] = waiting[:batch], waiting[batch:]
-        return Reply("unknown") if taken and len(waiting) <= left else Reply("ok", taken)
-
-    monkeypatch.setattr(WorkloadStore, "apply", lose_response)
-    write_scenarios({"consistent": "data"}, workload=make_workload("log"))
-    assert simulate("")["consistent-data"].verdict == "inconclusive"
 
 
 @pytest.mark.sample(2)
