@@ -15,7 +15,7 @@ from meshkit_chaos.faults import Join, Leave
 from tests.support.environments.compose.private_docker_engine import PrivateEngine
 from tests.support.environments.compose.small_compose_project import deployed, running_project, write_project
 from tests.support.lab.lab_runs import Sandbox
-from tests.support.lab.lab_start_during_fault_setup import STEPS, assert_passes
+from tests.support.lab.start_during_fault import STEPS, assert_passes
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.usefixtures("engine")

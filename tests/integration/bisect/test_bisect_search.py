@@ -22,6 +22,7 @@ from tests.support.bisect.made_up_histories import (
     plant_regression,
     run_search,
 )
+from tests.support.thoroughness import thorough
 
 
 def simulate_times(seconds: Callable[[int], float]) -> SimulatedRun:
@@ -89,7 +90,7 @@ def test_times_and_offsets_reduce_the_number_of_runs() -> None:
     """A rare failure needs far fewer runs if passes are slower too, or if it occurs at a specific injection offset."""
 
     def runs(kind: str) -> int:
-        worlds = [plant_regression(kind, rate=0.2, seed=seed) for seed in range(30)]
+        worlds = [plant_regression(kind, rate=0.2, seed=seed) for seed in range(30 if thorough() else 8)]
         return sum(len(run_search(one.history, one.mesh)[0].trials) for one in worlds)
 
     assert max(runs("slower"), runs("moment")) < 0.6 * runs("hangs")

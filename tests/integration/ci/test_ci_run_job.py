@@ -11,7 +11,7 @@ from meshkit_chaos.cli.app import run
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.invocation_log import read_invocation_log
-from tests.support.ci.pipelines.publish_leaked_secrets_setup import find_files_with_secret, plant_leaked_secret
+from tests.support.ci.pipelines.leaked_secrets import find_files_with_secret, plant_leaked_secret
 from tests.support.ci.team_repository import job_results
 
 NATIVE = """\

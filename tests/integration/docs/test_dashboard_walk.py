@@ -25,7 +25,7 @@ from meshkit_chaos.dashboard import urls
 from meshkit_chaos.history.model import PastInvocation
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.notify.outbox.table import Outbox
-from tests.support.docs.docs_run_setup import run_page_commands
+from tests.support.docs.console_blocks import run_page_commands
 from tests.support.docs.documentation import DOCS, Page
 
 pytestmark = pytest.mark.timeout(1200)

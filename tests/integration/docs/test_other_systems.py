@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.cli.app import cli
-from tests.support.docs.docs_run_setup import RUNNABLE_PAGES, run_in_one_shell, run_page_commands
+from tests.support.docs.console_blocks import RUNNABLE_PAGES, run_in_one_shell, run_page_commands
 from tests.support.docs.documentation import Page
 from tests.support.paths import SUPPORT
 

@@ -51,14 +51,18 @@ def is_fault_injected():
 
 
 def test_an_environment_serves_several_runs_and_is_then_removed():
-    """An environment serves several runs, and is removed even if the block raises an exception."""
-    with contextlib.suppress(ZeroDivisionError), api.start_environment("servers.yaml") as environment:
+    """It is removed even if the block raises an exception. A run may repeat the value of a variable, but not change it."""
+    Path("with-vars.yaml").write_text(Path("servers.yaml").read_text() + "\nvars: {size: small}\n")
+    with (
+        contextlib.suppress(ZeroDivisionError),
+        api.start_environment("with-vars.yaml", variables={"size": "large"}) as environment,
+    ):
         assert environment.members == ("a", "b")
-        for _ in range(2):
-            result = api.run("killed", file="real.yaml", environment=environment)
+        for variables in ({}, {"size": "large"}):
+            result = api.run("killed", file="real.yaml", environment=environment, variables=variables)
             assert result, result.summary
-        with pytest.raises(api.UsageError):
-            api.run("killed", file="real.yaml", environment=environment, variables={"greeting": "changed"})
+        with pytest.raises(api.UsageError, match="size"):
+            api.run("killed", file="real.yaml", environment=environment, variables={"size": "small"})
         assert is_server_responding(environment)
         raise ZeroDivisionError
     assert not is_server_responding(environment)
@@ -111,15 +115,6 @@ def test_an_environment_is_torn_down_when_its_caller_is_killed():
         caller.kill()
     wait_for(lambda: not list_environment_ids())
     assert not is_server_responding(environment)
-
-
-def test_variables_of_a_running_environment_cannot_be_changed():
-    """A run with another value would silently test the old one. Repeating the value is allowed."""
-    Path("with-vars.yaml").write_text(Path("servers.yaml").read_text() + "\nvars: {size: small}\n")
-    with api.start_environment("with-vars.yaml", variables={"size": "large"}) as environment:
-        with pytest.raises(api.UsageError, match="size"):
-            api.run("killed", file="real.yaml", environment=environment, variables={"size": "small"})
-        assert api.run("killed", file="real.yaml", environment=environment, variables={"size": "large"})
 
 
 @pytest.mark.sample(1)

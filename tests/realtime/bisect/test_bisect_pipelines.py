@@ -3,7 +3,6 @@
 import json
 import os
 import shutil
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -14,9 +13,9 @@ from meshkit_chaos.cli.app import run
 from tests.support.bisect.fake_pull_requests import TOKEN, FakePullRequests
 from tests.support.bisect.made_up_repository import MadeUpRepository, election_timeout_header
 from tests.support.ci.pipelines.github_steps import start_step
-from tests.support.ci.pipelines.pipeline_external_linters_setup import run_linter
 from tests.support.notify.fake_github import FakeGitHub
 from tests.support.notify.threaded_server import serve_in_thread
+from tests.support.preloaded.commands import search_path
 
 ROUTES = """version: 1
 project: Tiny
@@ -46,7 +45,7 @@ def run_pipeline_step(file: Path, command: str, variables: dict[str, str], *, co
     """Run a step's script in the current directory and return its output."""
     steps = (one for job in load_jobs(file).values() for one in job.get("steps", ()))
     found = next(one for one in steps if command in (one.get("run") or one.get("bash", "")))
-    given = {**os.environ, "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}", **variables}
+    given = {**os.environ, "PATH": search_path(), **variables}
     log_file = Path("said.txt").absolute()
     log_file.unlink(missing_ok=True)
     process = start_step(
@@ -66,18 +65,6 @@ def test_build_jobs_have_no_write_permission(written: MadeUpRepository) -> None:
     assert "full_name == github.repository && fromJSON('[\"lab\"]') || 'ubuntu-24.04'" in compare["runs-on"]
     assert load_jobs(GITHUB / "chaos-compare-comment.yml")["comment"]["steps"][0]["with"]["ref"] == "main"
     assert run(["pipelines", "check"]) == 0
-
-
-@pytest.mark.parametrize("checker", ["actionlint", "zizmor", "GitHub schema", "Azure schema"])
-def test_external_linters_accept_bisect_pipelines(written: MadeUpRepository, checker: str, tmp_path: Path) -> None:
-    """The generated files pass every linter, once the runner label is one that actionlint knows."""
-    files = {
-        str(path): path.read_text().replace("runs-on: lab", "runs-on: self-hosted")
-        for folder in (GITHUB, AZURE)
-        for path in folder.iterdir()
-    }
-    done = run_linter(checker, files, tmp_path)
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def run_nightly_and_notify(repository: MadeUpRepository, variables: dict[str, str], *, code: int) -> None:

@@ -22,11 +22,12 @@ from meshkit_chaos.environments.commands.processes import read_argv
 from meshkit_chaos.verdict.journal.reader import read_record
 from tests.support.bisect.made_up_repository import MadeUpRepository, election_timeout_header, retry_header
 from tests.support.command_stopping import stop_command
+from tests.support.thoroughness import examples
 
 PACKS = Path(meshkit_chaos.__file__).with_name("packs")
 HELPER_MODULES = {"meshkit_chaos.run.builds.worktree_cleanup", "meshkit_chaos.run.rollback.watchdog"}
 BISECT = ("bisect", "--good", "good")
-KILLS = int(os.environ.get("MESHKIT_CHAOS_BISECT_KILLS", "12"))
+KILLS = int(os.environ.get("MESHKIT_CHAOS_BISECT_KILLS", examples(12)))
 
 
 def get_outcome_and_suspects(result: Any) -> tuple[str, list[str]]:
@@ -60,6 +61,7 @@ def test_repeatedly_killed_search_still_finishes(repository: MadeUpRepository) -
 
     Every third kill includes the sweeper and watchdog, so the next start cleans up.
     """
+    repository.program = sys.executable, "-m", "meshkit_chaos"  # the test stops the process that it starts
     repository.edit("A slow build", "mesh.yaml", "[cc, -o, mesh, mesh.c]", "[sh, -c, 'sleep 0.5; cc -o mesh mesh.c']")
     repository.harmless(2)
     culprit = repository.commit("Wait longer", election_timeout_header(1400))

@@ -1,6 +1,5 @@
 """Tests for persistent environments: leases, quarantine and recovery. The members are minimal real processes."""
 
-import fcntl
 import json
 import os
 import shutil
@@ -15,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.base.errors import EnvironmentBusy
 from meshkit_chaos.environments.commands import processes
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import (
@@ -357,24 +355,6 @@ def test_recover_leaves_a_starting_run_alone(docs: Path) -> None:
     finally:
         os.close(held)
         (folder / OPEN_RUN).unlink()
-
-
-def test_lease_file_removed_before_locking_is_recreated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """``env down`` removes the directory with the lease file, and a lock on the removed file would exclude nobody."""
-    real, folder = fcntl.flock, tmp_path / "lab"
-
-    def removed_first(descriptor: int, operation: int) -> None:
-        monkeypatch.setattr(fcntl, "flock", real)
-        shutil.rmtree(folder)
-        real(descriptor, operation)
-
-    monkeypatch.setattr(fcntl, "flock", removed_first)
-    held = take_lease(folder, holder="one")
-    try:
-        with pytest.raises(EnvironmentBusy, match="one"):
-            take_lease(folder, holder="another")
-    finally:
-        os.close(held)
 
 
 def test_environment_stopped_during_wait_is_reported(docs: Path) -> None:

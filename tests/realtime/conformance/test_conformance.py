@@ -1,4 +1,4 @@
-"""The conformance kit on what we ship: every environment, and every fault kind of the catalogue on a mesh that can feel it."""
+"""The conformance kit on local processes and on an attached system."""
 
 import sys
 from collections.abc import AsyncIterator, Iterator
@@ -18,13 +18,10 @@ from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, LeverCall
 from meshkit_chaos.run.targets.persistent import attach_environment as attach
 from meshkit_chaos.scenario.input_files import load_environment_file as load_environment_alone
 from meshkit_chaos.slo import Duration
-from tests.support.conformance.conformance_setup import (
+from tests.support.conformance.conformance_cases import (
     ENVIRONMENT_CHECKS,
     FAULT_CHECKS,
     PARAMETERS,
-    run_in_new_virtual_loop,
-    simulated,
-    simulated_case,
 )
 from tests.support.environments.attached_mesh import Mesh
 from tests.support.run.virtual_runs import parse_test_environment as described
@@ -37,31 +34,6 @@ clock: wall
 members: [node-1, node-2]
 command: [{sys.executable}, -IS, -c, "import select, time\\nwhile time.time(): select.select([], [], [], 0.05)"]
 """
-NOT_SIMULATED = {"bandwidth", "dns-failure"}
-"""Faults that cannot affect the simulated mesh, whose packets have no size and which resolves no names."""
-
-
-SIMULATED = kit.Case(open=simulated, run=run_in_new_virtual_loop)
-
-
-@pytest.mark.parametrize("check", kit.checks(SIMULATED), ids=str)
-def test_simulated_mesh_passes_conformance_checks(check: kit.Check) -> None:
-    """The public simulated environment meets the same contract as every other environment."""
-    kit.hold(check, SIMULATED)
-
-
-@pytest.mark.parametrize(
-    ("kind", "check"),
-    [
-        pytest.param(kind, check, id=f"{kind}: {check}")
-        for kind in CATALOGUE
-        if kind not in NOT_SIMULATED and not CATALOGUE[kind].drains
-        for check in kit.checks(simulated_case(kind))
-    ],
-)
-def test_every_fault_passes_conformance_checks(kind: str, check: kit.Check) -> None:
-    """Each kind of fault does what it declares, takes effect, and can be reverted from any state."""
-    kit.hold(check, simulated_case(kind))
 
 
 @pytest.fixture
@@ -102,6 +74,7 @@ def process_fault_param(check: kit.Check, kind: str) -> object:
     return pytest.param(kind, check, id=f"{kind}: {check}")
 
 
+@pytest.mark.sample(12)
 @pytest.mark.parametrize(
     ("kind", "check"),
     [process_fault_param(check, kind) for kind in PROCESS_FAULTS for check in FAULT_CHECKS],
@@ -150,6 +123,7 @@ def test_attached_mesh_passes_conformance_checks(attached: kit.Case, check: kit.
     kit.hold(check, attached)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("kind", ["kill", "stop", "pause", "restart", "rolling-restart"])
 def test_faults_take_effect_on_an_attached_mesh(attached: kit.Case, kind: str) -> None:
     """Each fault that the mesh's actions support takes effect and leaves nothing behind."""

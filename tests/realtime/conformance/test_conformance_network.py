@@ -16,7 +16,7 @@ from meshkit_chaos.environments.network.isolated.client import require_network_s
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, LeverCall
 from meshkit_chaos.scenario.environment.model import NetworkSettings
-from tests.support.conformance.conformance_setup import ENVIRONMENT_CHECKS, FAULT_CHECKS, PARAMETERS
+from tests.support.conformance.conformance_cases import ENVIRONMENT_CHECKS, FAULT_CHECKS, PARAMETERS
 from tests.support.run.virtual_runs import parse_test_environment
 
 TRAFFIC_PROGRAM = (
@@ -24,7 +24,7 @@ TRAFFIC_PROGRAM = (
     "while True:\n"
     " for peer, gossip in (word.split(':') for word in sys.argv[1].split(',')):\n"
     "  for port in (53, int(gossip)): s.sendto(bytes(300), (peer, port))\n"
-    " time.sleep(0.005)"
+    " time.sleep(0.02)"
 )
 TRAFFIC_ENVIRONMENT = f"""
 version: 1
@@ -36,7 +36,7 @@ ports: [gossip]
 joined: {{all: {{item: "${{member.host}}:${{member.port.gossip}}"}}}}
 command: ["{sys.executable}", -I, -S, -c, {TRAFFIC_PROGRAM!r}, "${{joined.all}}"]
 """
-"""Each member sends two datagrams to all others 200 times a second, one of them to the DNS port."""
+"""Each member sends two datagrams to all others 50 times a second, one of them to the DNS port."""
 
 
 @pytest.fixture

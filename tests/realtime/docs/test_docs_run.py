@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.environments.kinds.process.specs import lab_folder
-from tests.support.docs.docs_run_setup import PROJECT_PAGES, RUNNABLE_PAGES, run_page_commands
+from tests.support.docs.console_blocks import PROJECT_PAGES, RUNNABLE_PAGES, run_page_commands
 from tests.support.docs.documentation import Page
 
 LAB_PAGES = [page for page in RUNNABLE_PAGES if any(block.lab for block in page.blocks())]

@@ -20,6 +20,7 @@ from meshkit_chaos import faults
 from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason
 from tests.support.docs.documentation import DOCS, Page
 from tests.support.paths import ROOT
+from tests.support.preloaded.commands import program_path
 
 EXAMPLE = ROOT / "examples" / "plugin"
 BLOCKS = [
@@ -57,9 +58,15 @@ def guide(tmp_path, monkeypatch):
     declare_entry_points("guide", Path("pyproject.toml").read_text())
 
 
-def run(*words, module="meshkit_chaos", code=0):
+def run(*words, module="", code=0):
     environment = os.environ | {"PYTHONPATH": str(Path.cwd()), "MY_TOKEN": "zebra-9911"}
-    done = subprocess.run([sys.executable, "-m", module, *words], env=environment, capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [*([sys.executable, "-m", module] if module else [program_path()]), *words],
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert done.returncode == code, done.stdout + done.stderr
     return done
 

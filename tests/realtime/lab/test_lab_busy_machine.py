@@ -30,12 +30,12 @@ def busy(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 @pytest.mark.timeout(300)
-def test_cpu_shortage_is_not_blamed_on_the_mesh(corner: Sandbox, busy: None) -> None:
+def test_cpu_shortage_is_not_blamed_on_the_mesh(etcd_lab: Sandbox, busy: None) -> None:
     """A healthy etcd does not fail, and the verdict reports that the machine was short of CPU."""
-    run = corner.run("leader-killed")
+    run = etcd_lab.run("leader-killed")
     run.ended(within=3 * WAIT_TIMEOUT_S)
     verdict = run.verdict()
     finding = next(one for one in verdict.findings if one.id == MACHINE_RESOURCES_ID)
     assert "the machine was short of CPU" in finding.sentence
     assert verdict.verdict != "fail", verdict.findings
-    assert not corner.left()
+    assert not etcd_lab.left()

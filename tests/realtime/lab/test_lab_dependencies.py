@@ -8,9 +8,7 @@ import sys
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.lab.lab_crashes_setup import kill_both
-from tests.support.lab.lab_persistent_environment_setup import read_env_status
-from tests.support.lab.lab_runs import WAIT_TIMEOUT_S, Sandbox, wait_for
+from tests.support.lab.lab_runs import WAIT_TIMEOUT_S, Sandbox, kill_both, read_env_status, wait_for
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.skipif(shutil.which("redis-server") is None, reason="needs redis-server")
@@ -21,13 +19,14 @@ UP = {"node-1": "up", "node-2": "up", "node-3": "up", "store": "up"}
 
 
 @pytest.fixture
-def leased(corner: Sandbox) -> Sandbox:
+def leased(sandbox: Sandbox) -> Sandbox:
     """A sandbox with the YAML files of the redis-lease example."""
     for file in EXAMPLE.iterdir():
-        shutil.copy(file, corner.folder)
-    return corner
+        shutil.copy(file, sandbox.folder)
+    return sandbox
 
 
+@pytest.mark.sample("lives-store-away-for-less", "dies-store-away-for-more")
 @pytest.mark.parametrize("scenario", ["store-away-for-less", "store-away-for-more"])
 @pytest.mark.parametrize("watchdog", ["lives", "dies"])
 def test_store_is_restored_when_the_runner_is_killed(leased: Sandbox, scenario: str, watchdog: str) -> None:

@@ -14,13 +14,10 @@ from meshkit_chaos.environments.kinds.driver import find_obstacles
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.scenario.input_files import load_environment_file
 from meshkit_chaos.scenario.loading import load_scenarios
-from tests.support.lab.lab_network_setup import possible
 from tests.support.lab.lab_runs import Sandbox
 from tests.support.paths import ROOT
 
-__all__ = ["possible"]  # fixtures
-
-pytestmark = pytest.mark.timeout(400)
+pytestmark = pytest.mark.usefixtures("etcd")
 
 EXAMPLES = ROOT / "examples"
 PACK = "../src/meshkit_chaos/packs/etcd"
@@ -90,21 +87,21 @@ def skip_if_faults_unsupported(case: Case) -> None:
         pytest.skip(reasons)
 
 
-def run_until_decided(corner: Sandbox, case: Case, *more: str) -> str:
+def run_until_decided(sandbox: Sandbox, case: Case, *more: str) -> str:
     """Run the case, retrying if it is undecided, and return the last verdict. Each run must clean up completely."""
     for program in PROGRAMS[case.example]:
         if shutil.which(program, path="/usr/sbin:/usr/bin:/usr/local/bin") is None:
             pytest.skip(f"needs {program}: .ci/install")
     folder, verdict = EXAMPLES / case.example, "inconclusive"
-    corner.extra["MESHKIT_CHAOS_ALLOW_COMMANDS"] = "1"  # the examples have custom actions
+    sandbox.extra["MESHKIT_CHAOS_ALLOW_COMMANDS"] = "1"  # the examples have custom actions
     for attempt in range(_ATTEMPTS):
-        out = corner.folder / f"results-{attempt}"
+        out = sandbox.folder / f"results-{attempt}"
         where = ("--file", str(folder / case.file), "--env", str(folder / case.environment), "--out", str(out))
-        code, _, stderr = corner.command("run", case.scenario, *where, "--seed", "7", *more, within=_WITHIN_S)
+        code, _, stderr = sandbox.command("run", case.scenario, *where, "--seed", "7", *more, within=_WITHIN_S)
         summary = json.loads((out / "verdict.json").read_bytes())
         verdict = str(summary["scenarios"][0]["verdict"])
         assert summary["runs"][0]["environment"] == "clean", stderr
-        assert not corner.left()
+        assert not sandbox.left()
         assert code == {"pass": 0, "fail": 1}.get(verdict, 2)
         if verdict not in {"inconclusive", "invalid"}:
             break
@@ -113,20 +110,20 @@ def run_until_decided(corner: Sandbox, case: Case, *more: str) -> str:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("case", list(cases()), ids=str)
-def test_scenario_gets_the_verdict_in_its_readme(corner: Sandbox, case: Case, request: pytest.FixtureRequest) -> None:
+def test_scenario_gets_the_verdict_in_its_readme(sandbox: Sandbox, case: Case, request: pytest.FixtureRequest) -> None:
     """The verdict matches the README's table, the environment is clean, and no process is left."""
     if case.environment == "etcd-pressed.yaml":
         skip_if_faults_unsupported(case)
     elif case.example in {"etcd", PACK} and case.environment != "etcd-members.yaml":
-        request.getfixturevalue("possible")
-    assert run_until_decided(corner, case) == case.verdict
+        request.getfixturevalue("network_support")
+    assert run_until_decided(sandbox, case) == case.verdict
 
 
-def test_without_pre_vote_healing_changes_the_leader(corner: Sandbox, possible: None) -> None:
+def test_without_pre_vote_healing_changes_the_leader(sandbox: Sandbox, network_support: None) -> None:
     """An isolated follower returns with a higher term, so the leader changes after the fault and the pack detects that."""
     case = Case(PACK, "chaos-scenarios-network.yaml", "etcd-network.yaml", "follower-isolated", "fail")
-    assert run_until_decided(corner, case, "--var", "pre_vote=false") == "fail"
-    (verdict_file,) = sorted(corner.folder.glob("results-*/verdict.json"))[-1:]
+    assert run_until_decided(sandbox, case, "--var", "pre_vote=false") == "fail"
+    (verdict_file,) = sorted(sandbox.folder.glob("results-*/verdict.json"))[-1:]
     findings = {finding["id"]: finding for finding in json.loads(verdict_file.read_bytes())["runs"][-1]["findings"]}
     assert findings["no-change-afterwards"]["verdict"] == "fail"
     assert findings["stay-same-leader"]["verdict"] == "pass"

@@ -5,8 +5,6 @@ import json
 import pytest
 import yaml
 
-from tests.support.lab.lab_runs import Sandbox
-
 NIGHTLY = pytest.mark.nightly
 ALIVE = {"command": ["sh", "-c", "grep -q sleep /proc/$(cat ${member.dir}/pid)/cmdline"]}
 STACK_TRACE = "seq 40; exit 2"
@@ -25,7 +23,7 @@ STACK_TRACE = "seq 40; exit 2"
         ({"fault": "stop", "hold": "500ms"}, "exec tail -f /dev/null", True),
     ],
 )
-def test_a_failed_start_fails_the_run_with_the_members_error(tmp_path, step, second_start, ready):
+def test_a_failed_start_fails_the_run_with_the_members_error(sandbox, tmp_path, step, second_start, ready):
     """The environment is clean whether the member exits or hangs, in the injection or the revert, before or after readiness."""
     script = f"if [ -e pid ]; then echo panic: bad wal $((6 * 7)); {second_start}; fi; echo $$ > pid; exec sleep 300"
     environment = {"version": 1, "name": "one", "kind": "process", "members": ["m"], "command": ["sh", "-c", script]}
@@ -40,13 +38,8 @@ def test_a_failed_start_fails_the_run_with_the_members_error(tmp_path, step, sec
     }
     file = {"version": 1, "environment": "one.yaml", "indicators": {"alive": {"probe": ALIVE}}, "scenarios": [scenario]}
     (tmp_path / "file.yaml").write_text(yaml.safe_dump(file))
-    sandbox, out = Sandbox(tmp_path), tmp_path / "out"
-    try:
-        code, stdout, stderr = sandbox.command(
-            "run", "--file", str(tmp_path / "file.yaml"), "--out", str(out), "--allow-commands"
-        )
-    finally:
-        sandbox.sweep()
+    out = tmp_path / "out"
+    code, stdout, stderr = sandbox.command("run", "--file", str(tmp_path / "file.yaml"), "--out", str(out), "--allow-commands")
     assert code in {1, 2}, stdout + stderr
     (run,) = json.loads((out / "verdict.json").read_text())["runs"]
     finding = {one["id"]: one for one in run["findings"]}["start-failed-m"]
@@ -58,8 +51,7 @@ def test_a_failed_start_fails_the_run_with_the_members_error(tmp_path, step, sec
         assert "panic: bad wal 42" in report
 
 
-@NIGHTLY
-def test_the_summary_of_repeated_runs_quotes_the_members_error(tmp_path):
+def test_the_summary_of_repeated_runs_quotes_the_members_error(sandbox, tmp_path):
     """Only the second run fails, so the scenario's own reason is a count."""
     restart = f"if [ -e {tmp_path}/again ]; then echo panic: bad wal; exit 1; fi; touch {tmp_path}/again"
     script = f"if [ -e pid ]; then {restart}; fi; echo $$ > pid; exec sleep 300"
@@ -74,11 +66,7 @@ def test_the_summary_of_repeated_runs_quotes_the_members_error(tmp_path):
     }
     file = {"version": 1, "environment": "one.yaml", "indicators": {"alive": {"probe": ALIVE}}, "scenarios": [scenario]}
     (tmp_path / "file.yaml").write_text(yaml.safe_dump(file))
-    sandbox = Sandbox(tmp_path)
-    try:
-        options = (f"--file={tmp_path}/file.yaml", f"--out={tmp_path}/out", "--allow-commands", "--repeat=2", "--quiet")
-        code, stdout, _ = sandbox.command("run", *options)
-    finally:
-        sandbox.sweep()
+    options = (f"--file={tmp_path}/file.yaml", f"--out={tmp_path}/out", "--allow-commands", "--repeat=2", "--quiet")
+    code, stdout, _ = sandbox.command("run", *options)
     summary = " ".join(stdout.split())
     assert (code, "1 of 2 runs failed" in summary, "panic: bad wal" in summary) == (1, True, True), summary

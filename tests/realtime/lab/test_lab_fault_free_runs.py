@@ -1,4 +1,4 @@
-"""Tests for runs that only observe real etcd: scenarios without faults, and control runs."""
+"""Tests for runs that only observe real processes: scenarios without faults, and control runs."""
 
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.results import read_results
@@ -11,41 +11,41 @@ _FAULT_FREE_SCENARIO = """  - id: by-itself
 """
 
 
-def add_fault_free_scenario(corner: Sandbox, wait: str) -> None:
+def add_fault_free_scenario(lab: Sandbox, wait: str) -> None:
     """Add a scenario that only waits to the sandbox's scenario file."""
-    file = corner.folder / "chaos-scenarios.yaml"
+    file = lab.folder / "chaos-scenarios.yaml"
     file.write_text(file.read_text(encoding="utf-8") + _FAULT_FREE_SCENARIO.replace("WAIT", wait), encoding="utf-8")
 
 
-def test_fault_free_scenario_only_observes(corner: Sandbox) -> None:
+def test_fault_free_scenario_only_observes(lab: Sandbox) -> None:
     """No action runs, the pass reports how long the mesh was observed, and nothing is left afterwards."""
-    add_fault_free_scenario(corner, "3s")
-    run = corner.run("by-itself")
+    add_fault_free_scenario(lab, "3s")
+    run = lab.run("by-itself")
     assert_passed(run)
     assert not run.events(ev.FaultIntended)
     assert "the system was observed without faults for" in run.printed()
-    assert not corner.left()
+    assert not lab.left()
 
 
-def test_control_run_kills_no_member(corner: Sandbox) -> None:
+def test_control_run_kills_no_member(lab: Sandbox) -> None:
     """A control run without the fault accompanies the real run. It keeps all members and does not affect the verdict."""
-    run = corner.run("leader-killed", "--control")
+    run = lab.run("leader-killed", "--control")
     assert_passed(run)
-    verdict = read_results(corner.folder / "out").verdict
+    verdict = read_results(lab.folder / "out").verdict
     (control,) = verdict.controls
     assert control.control
     assert control.outcome == "completed"
     assert not [one for one in control.findings if one.id.startswith("member-died")]
     assert len(verdict.runs) == 1
-    assert not corner.left()
+    assert not lab.left()
 
 
-def test_runner_killed_in_a_fault_free_run_leaves_nothing(corner: Sandbox) -> None:
+def test_runner_killed_in_a_fault_free_run_leaves_nothing(lab: Sandbox) -> None:
     """The watchdog removes the members that were deployed for the run."""
-    add_fault_free_scenario(corner, "30s")
-    run = corner.run("by-itself")
+    add_fault_free_scenario(lab, "30s")
+    run = lab.run("by-itself")
     run.in_phase("hold")
     run.strike()
     run.ended()
-    corner.gone(what="runner killed while it watched")
+    lab.gone(what="runner killed while it watched")
     assert run.verdict().verdict == "inconclusive"

@@ -3,10 +3,7 @@
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.lab.lab_network_setup import networked, possible
 from tests.support.lab.lab_runs import Sandbox, assert_passed
-
-__all__ = ["networked", "possible"]  # fixtures
 
 SCENARIOS = """
   - id: every-link
@@ -62,34 +59,34 @@ ROLLING = """
 """
 
 
-def with_scenarios(corner: Sandbox, scenarios: str) -> Sandbox:
-    path = corner.folder / "chaos-scenarios.yaml"
+def with_scenarios(etcd_lab: Sandbox, scenarios: str) -> Sandbox:
+    path = etcd_lab.folder / "chaos-scenarios.yaml"
     path.write_text(path.read_text(encoding="utf-8").rstrip() + scenarios, encoding="utf-8")
-    return corner
+    return etcd_lab
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("scenario", ["every-link", "named-links", "sequences"])
-def test_network_faults_take_effect_on_real_etcd(networked: Sandbox, scenario: str) -> None:
+def test_network_faults_take_effect_on_real_etcd(networked_etcd: Sandbox, scenario: str) -> None:
     """The switch counts affected packets for each fault, each fault is reverted, and the final fingerprint matches."""
-    run = with_scenarios(networked, SCENARIOS).run(scenario)
+    run = with_scenarios(networked_etcd, SCENARIOS).run(scenario)
     assert_passed(run)
     assert run.events(ev.EffectObserved)
     assert [effect for effect in run.events(ev.EffectObserved) if not effect.bit] == []
     assert len(run.events(ev.RevertDone)) == len(run.events(ev.FaultIntended))
 
 
-def test_fault_without_effect_makes_the_run_invalid(networked: Sandbox) -> None:
+def test_fault_without_effect_makes_the_run_invalid(networked_etcd: Sandbox) -> None:
     """etcd sends no UDP, so blocking UDP affects no packet and the run is invalid."""
-    run = with_scenarios(networked, SCENARIOS).run("udp-blocked", "--retries", "0")
+    run = with_scenarios(networked_etcd, SCENARIOS).run("udp-blocked", "--retries", "0")
     assert run.ended() == 2
     assert run.verdict().verdict == "invalid"
     assert any("no packet was affected" in effect.detail for effect in run.events(ev.EffectObserved))
 
 
-def test_stop_and_rolling_restart_work_on_real_etcd(corner: Sandbox) -> None:
+def test_stop_and_rolling_restart_work_on_real_etcd(etcd_lab: Sandbox) -> None:
     """Each member gets SIGTERM and is restarted, one at a time, without needing an isolated network."""
-    run = with_scenarios(corner, ROLLING).run("rolling")
+    run = with_scenarios(etcd_lab, ROLLING).run("rolling")
     assert_passed(run)
     hit = [event.members for event in run.events(ev.FaultIntended) if event.node.startswith("roll")]
     assert sorted(hit) == [("etcd-1",), ("etcd-2",), ("etcd-3",)]

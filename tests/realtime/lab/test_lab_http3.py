@@ -15,10 +15,7 @@ from meshkit_chaos.faults import CATALOGUE, Aim
 from meshkit_chaos.run.rollback.undo import run_undo_calls
 from meshkit_chaos.scenario.loading import load_environment
 from meshkit_chaos.slo import Duration
-from tests.support.lab.lab_network_setup import possible
 from tests.support.paths import SUPPORT
-
-__all__ = ["possible"]  # fixtures
 
 CADDYFILE = """
 {
@@ -82,7 +79,7 @@ async def wait_for_http_version(log: Path, version: str) -> None:
 def test_http3_falls_back_while_udp_is_blocked(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
-    possible: None,
+    network_support: None,
 ) -> None:
     """While the fault is active, HTTP/3 fails and service continues over HTTP/2. HTTP/3 returns after the revert."""
     caddy = require_http3_tools(shutil.which("caddy", path=str(Path(sys.executable).parent)) or shutil.which("caddy"))

@@ -10,7 +10,13 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.lab.lab_runs import JOURNAL_READ_DELAY_S, LabRun, Sandbox, assert_undone, let_pass
+from tests.support.lab.lab_runs import (
+    JOURNAL_READ_DELAY_S,
+    LabRun,
+    Sandbox,
+    assert_undone,
+    let_pass,
+)
 from tests.support.paths import ROOT
 
 _ROOT = ROOT
@@ -34,10 +40,10 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def elsewhere(corner: Sandbox, installed: Path) -> Sandbox:
+def elsewhere(lab: Sandbox, installed: Path) -> Sandbox:
     """A sandbox that runs the installed package."""
-    corner.python = str(installed)
-    return corner
+    lab.python = str(installed)
+    return lab
 
 
 def kill_runner_during_fault(run: LabRun) -> None:

@@ -3,15 +3,7 @@
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.lab.lab_runs import Sandbox
 from tests.support.lab.versioned_servers import ONE, add_set_workload, write_project
-
-
-@pytest.fixture
-def place(tmp_path):
-    sandbox = Sandbox(tmp_path)
-    yield sandbox
-    sandbox.sweep()
 
 
 @pytest.mark.sample(1)
@@ -23,7 +15,7 @@ def place(tmp_path):
         pytest.param("upgrade", "final read", marks=pytest.mark.nightly),
     ],
 )
-def test_an_exit_is_noticed_during_the_last_waits(place, tmp_path, fault, phase):
+def test_an_exit_is_noticed_during_the_last_waits(sandbox, tmp_path, fault, phase):
     """Each member exits 10 s after its restart. The run is already waiting for `a` when `b` exits."""
     first, second = (ONE | {"fault": fault, "target": {"names": [name]}} for name in "ab")
     versions = {"other" if fault == "upgrade" else "own": "old-lasts-10"}
@@ -34,7 +26,7 @@ def test_an_exit_is_noticed_during_the_last_waits(place, tmp_path, fault, phase)
     else:
         scenarios = tmp_path / "chaos-scenarios.yaml"
         scenarios.write_text(scenarios.read_text().replace('"within": "3s"\n', '"within": "15s"\n', 1))
-    run = place.run("trial")
+    run = sandbox.run("trial")
     assert run.ended(within=120) != 0, run.said()
     record = run.record()
     (died,) = (entry for entry, event in record.of(ev.MemberDied) if event.member == "b")

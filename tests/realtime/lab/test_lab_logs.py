@@ -11,16 +11,16 @@ pytestmark = pytest.mark.timeout(120)
 _SOON_S = 1.0
 
 
-def test_etcd_logs_appear_on_the_run_timeline(corner: Sandbox) -> None:
+def test_etcd_logs_appear_on_the_run_timeline(etcd_lab: Sandbox) -> None:
     """Every member has a lane, survivors log the leader's loss right away, and every line has a timestamp."""
-    run = corner.run("leader-killed")
+    run = etcd_lab.run("leader-killed")
     assert run.ended() in (0, 2), run.said()  # a busy machine may leave it undecided, but never fail it
-    place = ("--history", str(corner.folder / "history"))
-    code, _, stderr = corner.command("history", "import", str(run.out), *place)
+    place = ("--history", str(etcd_lab.folder / "history"))
+    code, _, stderr = etcd_lab.command("history", "import", str(run.out), *place)
     assert code == 0, stderr
-    code, _, stderr = corner.command("dashboard", "export", str(corner.folder / "site"), *place)
+    code, _, stderr = etcd_lab.command("dashboard", "export", str(etcd_lab.folder / "site"), *place)
     assert code == 0, stderr
-    (page,) = (file.read_text(encoding="utf-8") for file in (corner.folder / "site/run").glob("*.html"))
+    (page,) = (file.read_text(encoding="utf-8") for file in (etcd_lab.folder / "site/run").glob("*.html"))
     lanes = re.search(r'aria-label="Member logs: ([^"]*)"', page)
     assert lanes is not None
     assert all(f"etcd-{number}: " in lanes[1] for number in (1, 2, 3))

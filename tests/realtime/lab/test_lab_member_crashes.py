@@ -4,8 +4,6 @@ import json
 import platform
 import sys
 
-from tests.support.lab.lab_runs import Sandbox
-
 MEMBER = """
 import os, resource, signal, socket, sys, threading, time
 name, port, first = sys.argv[1], int(sys.argv[2]), int(sys.argv[3].split(",")[0])
@@ -44,7 +42,7 @@ if KNOWS_DAEMONS:
     EXPECTED |= {"daemon-7": ("fail", "crashed with exit code 7"), "daemon-kill": ("inconclusive", "ended with SIGKILL")}
 
 
-def test_each_ending_gets_its_verdict_and_last_lines(tmp_path):
+def test_each_ending_gets_its_verdict_and_last_lines(sandbox, tmp_path):
     """When the first member is killed, each other member ends in the way that its name says. One of them is designed to."""
     check = {"tcp": {"address": "${member.host}:${member.port.tcp}", "expect": "ok"}}
     (tmp_path / "member.py").write_text(MEMBER)
@@ -78,12 +76,8 @@ def test_each_ending_gets_its_verdict_and_last_lines(tmp_path):
     (tmp_path / "chaos-scenarios.yaml").write_text(
         json.dumps({"version": 1, "environment": "env.yaml", "indicators": indicators, "scenarios": [scenario]})
     )
-    sandbox = Sandbox(tmp_path)
-    try:
-        run = sandbox.run("first-killed")
-        assert run.ended(within=120) == 1, run.said()
-    finally:
-        sandbox.sweep()
+    run = sandbox.run("first-killed")
+    assert run.ended(within=120) == 1, run.said()
     deaths = {found.id.removeprefix("member-died-"): found for found in run.verdict().findings if "member-died" in found.id}
     assert deaths.keys() == EXPECTED.keys()
     for name, (verdict, words) in EXPECTED.items():

@@ -19,7 +19,7 @@ from meshkit_chaos.verdict.journal import events as ev
 from tests.support.lab.lab_runs import Sandbox, assert_undone, let_pass
 from tests.support.paths import ROOT
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = pytest.mark.usefixtures("etcd")
 
 EXAMPLE = ROOT / "examples/etcd"
 ENVIRONMENT = "etcd-members.yaml"
@@ -76,14 +76,14 @@ def test_membership_surge_passes_conformance_checks(real: kit.Case, check: kit.C
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("seed", "kind"), list(enumerate([ev.FaultIntended, ev.FaultInjected, ev.RevertIntended])))
-def test_runner_killed_during_membership_change_leaves_nothing(corner: Sandbox, seed: int, kind: type) -> None:
+def test_runner_killed_during_membership_change_leaves_nothing(sandbox: Sandbox, seed: int, kind: type) -> None:
     """If the runner is killed while a member leaves, is out or rejoins, nothing is left and the run does not pass."""
-    shutil.copy(EXAMPLE / ENVIRONMENT, corner.folder)
-    shutil.copy(EXAMPLE / SCENARIOS, corner.folder / "chaos-scenarios.yaml")
-    run = corner.run("member-comes-and-goes")
+    shutil.copy(EXAMPLE / ENVIRONMENT, sandbox.folder)
+    shutil.copy(EXAMPLE / SCENARIOS, sandbox.folder / "chaos-scenarios.yaml")
+    run = sandbox.run("member-comes-and-goes")
     run.reached(kind)
     let_pass(random.Random(seed).uniform(0, 0.5))
     run.strike()
     assert run.ended() == -signal.SIGKILL
-    corner.gone(what="member moving")
+    sandbox.gone(what="member moving")
     assert assert_undone(run).outcome == "crashed"

@@ -2,25 +2,22 @@
 
 import json
 import re
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
 from meshkit_chaos.authoring.packs import find_pack
-from tests.support.lab.lab_network_setup import possible
 from tests.support.lab.lab_runs import Sandbox
-
-__all__ = ["possible"]  # fixtures
 
 pytestmark = pytest.mark.timeout(1800)
 
 PACK = find_pack("meshkit").read_files()
 NETWORK = "chaos-scenarios-network.yaml"
 FILE_OF = {
-    scenario["id"]: file for file in ("chaos-scenarios.yaml", NETWORK) for scenario in yaml.safe_load(PACK[file])["scenarios"]
+    scenario["id"]: file
+    for file in ("chaos-scenarios.yaml", "chaos-scenarios-fencing.yaml", NETWORK)
+    for scenario in yaml.safe_load(PACK[file])["scenarios"]
 }
 KNOWN_FAILURES = {
     (entry["scenario"], entry["objective"]) for entry in yaml.safe_load(PACK["chaos-gate.yaml"])["known_failures"]
@@ -38,6 +35,8 @@ REGRESSIONS = {
 FAULTS = {
     "stale-last-seen": ("quiet", "stay-all-alive"),
     "no-step-down": ("leader-frozen", "no-second-leader"),
+    "repeated-token": ("leader-stopped", "consistent-lease"),
+    "late-writes": ("deposed-leader-writes", "always-no-late-writes"),
     "drain-ignored": ("leader-stopped", "converge-one-leader"),
     "any-certificate": ("certificate-expired", "converge-marked-as-left"),
 }
@@ -47,30 +46,26 @@ _ATTEMPTS = 3
 
 
 @pytest.fixture
-def meshkit(tmp_path: Path) -> Iterator[Sandbox]:
+def meshkit(sandbox: Sandbox) -> Sandbox:
     """A sandbox with the files that ``init --mesh meshkit`` writes."""
-    place = Sandbox(tmp_path)
-    code, _, said = place.command("init", str(tmp_path / "chaos"), "--mesh", "meshkit")
+    code, _, said = sandbox.command("init", "chaos", "--mesh", "meshkit")
     assert code == 0, said
-    try:
-        yield place
-    finally:
-        place.sweep()
+    return sandbox
 
 
-def run_until_decided(corner: Sandbox, scenario: str, *more: str) -> dict[str, Any]:
+def run_until_decided(sandbox: Sandbox, scenario: str, *more: str) -> dict[str, Any]:
     """Run a scenario, retrying if it is undecided, and return the findings that are no pass by id. Each run must clean up."""
     findings: dict[str, Any] = {}
     for attempt in range(_ATTEMPTS):
-        out, file = corner.folder / f"results-{attempt}", corner.folder / "chaos" / FILE_OF[scenario]
+        out, file = sandbox.folder / f"results-{attempt}", sandbox.folder / "chaos" / FILE_OF[scenario]
         # Without an offset, a fault begins and ends just at a sample, which can hide the same part of it in every attempt.
         is_shifted = attempt and scenario != "quiet"  # which has no fault
         timing = ("--spread", "1s", "--offset", f"{100 // attempt}ms") if is_shifted else ("--spread", "0s")
         words = ("run", scenario, "--file", str(file), "--out", str(out), "--seed", "3", *timing)
-        _, _, stderr = corner.command(*words, *more, within=_WITHIN_S)
+        _, _, stderr = sandbox.command(*words, *more, within=_WITHIN_S)
         run = json.loads((out / "verdict.json").read_bytes())["runs"][-1]
         assert run["environment"] == "clean", stderr
-        assert not corner.left()
+        assert not sandbox.left()
         findings = {finding["id"]: finding for finding in run["findings"] if finding["verdict"] != "pass"}
         if not (verdicts := {finding["verdict"] for finding in blocking(scenario, findings).values()}) or "fail" in verdicts:
             break
@@ -86,21 +81,21 @@ def blocking(scenario: str, findings: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-@pytest.mark.sample("leader-frozen", "mesh-split")
+@pytest.mark.sample("leader-stopped")
 @pytest.mark.parametrize("scenario", FILE_OF)
 def test_healthy_stand_in_meets_its_blocking_objectives(
     meshkit: Sandbox, scenario: str, request: pytest.FixtureRequest
 ) -> None:
     """Without a deliberate bug, the stand-in has the known failures of real nodes, and no others."""
     if FILE_OF[scenario] == NETWORK:
-        request.getfixturevalue("possible")
+        request.getfixturevalue("network_support")
     findings = run_until_decided(meshkit, scenario)
     assert [finding["sentence"] for finding in blocking(scenario, findings).values()] == []
     if scenario in CERTAIN_FAILURES:
         assert findings[CERTAIN_FAILURES[scenario]]["verdict"] == "fail"
 
 
-@pytest.mark.sample("late-step-down")
+@pytest.mark.sample("token-restarts-after-release")
 @pytest.mark.parametrize(
     "bug", [pytest.param(bug, marks=[pytest.mark.punctual] * (bug == "late-step-down")) for bug in (*REGRESSIONS, *FAULTS)]
 )

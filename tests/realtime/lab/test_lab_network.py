@@ -1,4 +1,4 @@
-"""Tests on real etcd in an isolated network: partitions, latency, and killing any lab process at any time."""
+"""Tests in an isolated network: partitions, latency, and killing any lab process at any time."""
 
 import os
 import signal
@@ -12,34 +12,38 @@ from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.faults import SWITCH
 from meshkit_chaos.verdict.journal import events as ev
 from tests.support.environments.network.network_traces import NetworkTraces  # the tests of the network look for the same traces
-from tests.support.lab.lab_crashes_setup import kill_both
-from tests.support.lab.lab_network_setup import networked, possible
-from tests.support.lab.lab_runs import WAIT_TIMEOUT_S, LabRun, Sandbox, as_json, assert_passed, assert_undone, wait_for
-
-__all__ = ["networked", "possible"]  # fixtures
-
+from tests.support.lab.lab_runs import (
+    WAIT_TIMEOUT_S,
+    LabRun,
+    Sandbox,
+    assert_passed,
+    assert_undone,
+    kill_both,
+    read_env_status,
+    wait_for,
+)
 
 ID = "standing-network"
 
 
-def find_switch_pid(corner: Sandbox) -> int:
+def find_switch_pid(lab: Sandbox) -> int:
     """Return the pid of the sandbox's only network switch."""
-    (found,) = [seen.pid for seen in corner.alive() if f"MESHKIT_CHAOS_MEMBER={SWITCH}" in seen.words]
+    (found,) = [seen.pid for seen in lab.alive() if f"MESHKIT_CHAOS_MEMBER={SWITCH}" in seen.words]
     return found
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("scenario", ["leader-isolated", "leader-slow"])
-def test_etcd_survives_network_faults(networked: Sandbox, scenario: str) -> None:
+def test_etcd_survives_network_faults(networked_etcd: Sandbox, scenario: str) -> None:
     """An isolated leader is replaced and a slow one stays. Each fault takes effect, is reverted and leaves nothing."""
-    run = networked.run(scenario)
+    run = networked_etcd.run(scenario)
     run.reached(ev.FaultInjected)
     traces = NetworkTraces.of(run.marker)
     assert_passed(run)
     assert all(effect.bit for effect in run.events(ev.EffectObserved))
     assert run.events(ev.RevertDone)
     traces.assert_gone()
-    assert not networked.left()
+    assert not networked_etcd.left()
 
 
 def kill_point(kind: type, phase: str = "") -> Any:
@@ -60,14 +64,14 @@ def kill_point(kind: type, phase: str = "") -> Any:
     ],
 )
 def test_killed_runner_leaves_no_network_behind(
-    networked: Sandbox, note_time: Callable[[str, float], None], kind: type, phase: str
+    networked_etcd: Sandbox, note_time: Callable[[str, float], None], kind: type, phase: str
 ) -> None:
     """The watchdog kills the members and the switch, which removes the namespaces, and the run counts as crashed."""
-    run = networked.run("leader-isolated")
+    run = networked_etcd.run("leader-isolated")
     run.reached(kind, where=lambda event: not phase or event.phase == phase)
     run.strike()
     assert run.ended() == -signal.SIGKILL
-    note_time(f"network, runner killed: {phase or kind.__name__}", networked.gone(what="network"))
+    note_time(f"network, runner killed: {phase or kind.__name__}", networked_etcd.gone(what="network"))
     assert assert_undone(run).outcome == "crashed"
 
 
@@ -107,7 +111,7 @@ def test_recover_cleans_up_after_runner_watchdog_and_switch_die(networked: Sandb
 def standing(networked: Sandbox, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sandbox]:
     """A persistent environment of three members and their network."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(networked.state))
-    code, _, said = networked.command("env", "up", str(networked.folder / "etcd-lab.yaml"), "--name", ID)
+    code, _, said = networked.command("env", "up", str(networked.folder / "lab.yaml"), "--name", ID)
     assert code == 0, said
     assert len(networked.members()) == 4
     traces = NetworkTraces.of(marker_of(networked))
@@ -118,21 +122,14 @@ def standing(networked: Sandbox, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sa
     traces.assert_gone()
 
 
-def marker_of(corner: Sandbox) -> str:
+def marker_of(lab: Sandbox) -> str:
     environment = open_environment(environment_folder(ID))
     assert environment is not None
     return environment.marker
 
 
-def run_on(corner: Sandbox, scenario: str, out: str) -> LabRun:
-    return corner.run(scenario, "--env", ID, out=out)
-
-
-def read_env_status(corner: Sandbox) -> dict[str, Any]:
-    _, stdout, _ = corner.command("env", "status", ID, "--format", "json")
-    answer = as_json(stdout)
-    assert isinstance(answer, list)
-    return dict(answer[0])
+def run_on(lab: Sandbox, scenario: str, out: str) -> LabRun:
+    return lab.run(scenario, "--env", ID, out=out)
 
 
 def test_watchdog_lifts_partition_in_persistent_environment(standing: Sandbox, note_time: Callable[[str, float], None]) -> None:
@@ -153,11 +150,11 @@ def test_recover_lifts_partition_when_both_are_dead(standing: Sandbox) -> None:
     run = run_on(standing, "leader-isolated-long", "first")
     run.reached(ev.FaultInjected)
     kill_both(run)
-    assert read_env_status(standing)["needs_recover"]
+    assert read_env_status(standing)[1]["needs_recover"]
     assert run_on(standing, "leader-slow", "second").ended() == 3
     code, stdout, stderr = standing.command("recover", ID)
     assert code == 0, stdout + stderr
-    assert not read_env_status(standing)["needs_recover"]
+    assert not read_env_status(standing)[1]["needs_recover"]
     assert_passed(run_on(standing, "leader-slow", "third"))
 
 
@@ -178,10 +175,10 @@ def test_lint_scrapes_members_from_inside_their_network(standing: Sandbox) -> No
     code, stdout, stderr = standing.command("lint", "--target", "--env", ID, str(standing.folder / "chaos-scenarios.yaml"))
     assert code == 0, stdout + stderr
     text = (standing.folder / "chaos-scenarios.yaml").read_text(encoding="utf-8")
-    (standing.folder / "wrong.yaml").write_text(text.replace("etcd_server_is_leader", "etcd_server_is_lader"), encoding="utf-8")
+    (standing.folder / "wrong.yaml").write_text(text.replace("node_is_leader", "node_is_lader"), encoding="utf-8")
     code, stdout, stderr = standing.command("lint", "--target", "--env", ID, str(standing.folder / "wrong.yaml"))
     assert code == 4, stdout + stderr
-    assert "etcd_server_is_leader" in stdout + stderr
+    assert "node_is_leader" in stdout + stderr
 
 
 def test_two_concurrent_networks_do_not_interfere(networked: Sandbox) -> None:

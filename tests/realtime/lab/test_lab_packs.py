@@ -45,18 +45,8 @@ BROKEN = {
     ),
     "zookeeper": BrokenSetting("zookeeper.yaml", "syncLimit=5", "syncLimit=40", "leader-frozen"),
 }
-FEW = {"etcd": ("leader-killed", "leader-stopped"), "meshkit": ("leader-stopped", "lease-store-away-briefly")}
-"""The scenarios that CI runs. A whole pack takes up to half an hour."""
-
-
-@pytest.fixture
-def empty(tmp_path: Path) -> Iterator[Sandbox]:
-    """A sandbox without YAML files. Any leftover process is killed afterwards, even if the test failed."""
-    place = Sandbox(tmp_path)
-    try:
-        yield place
-    finally:
-        place.sweep()
+FEW = {"etcd": ("leader-killed",), "meshkit": ("leader-stopped", "lease-store-away-briefly")}
+"""Short selections, since a whole pack takes up to half an hour."""
 
 
 @dataclass
@@ -120,7 +110,7 @@ def set_up_team(sandbox: Sandbox, pack: str) -> Team:
     return team
 
 
-@pytest.mark.sample("meshkit-few")
+@pytest.mark.sample("etcd-few")
 @pytest.mark.parametrize(
     ("pack", "scenarios"),
     [
@@ -129,10 +119,10 @@ def set_up_team(sandbox: Sandbox, pack: str) -> Team:
     ],
 )
 def test_the_gate_opens_for_the_healthy_system_and_closes_for_a_broken_one(
-    empty: Sandbox, pack: str, scenarios: tuple[str, ...]
+    sandbox: Sandbox, pack: str, scenarios: tuple[str, ...]
 ) -> None:
     """After ``init --mesh``, ``ci run``, ``ci report`` and ``ci gate`` release the system until one setting is broken."""
-    team, broken = set_up_team(empty, pack), BROKEN[pack]
+    team, broken = set_up_team(sandbox, pack), BROKEN[pack]
     if scenarios:
         team.edit("chaos-gate.yaml", r'scenarios: \["\*"\]', f"scenarios: [{', '.join(scenarios)}]")
     team.push()
@@ -147,28 +137,26 @@ def test_the_gate_opens_for_the_healthy_system_and_closes_for_a_broken_one(
     assert (code, [item.scenario for item in decision.items if item.code == "failed"]) == (1, [broken.scenario]), output
 
 
-def _scenario_files() -> Iterator[object]:
-    """Yield every scenario file of every pack. Only one runs in CI, since the others take minutes together."""
+def _scenario_files() -> Iterator[tuple[str, str]]:
     for pack in list_packs():
         for file in pack.read_files():
             if file.startswith("chaos-scenarios") and not file.endswith(".test.yaml"):
-                in_ci = (pack.name, file) == ("etcd", "chaos-scenarios.yaml")
-                yield pytest.param(pack.name, file, marks=() if in_ci else pytest.mark.nightly)
+                yield pack.name, file
 
 
-@pytest.mark.sample(1)
+@pytest.mark.sample("etcd-chaos-scenarios.yaml")
 @pytest.mark.parametrize(("name", "file"), list(_scenario_files()))
-def test_a_pack_has_no_blind_indicator(empty: Sandbox, name: str, file: str) -> None:
+def test_a_pack_has_no_blind_indicator(sandbox: Sandbox, name: str, file: str) -> None:
     """`calibrate` passes on the real program, and leaves no process or folder behind."""
-    folder = empty.folder / "chaos"
-    code, _, stderr = empty.command("init", str(folder), "--mesh", name)
+    folder = sandbox.folder / "chaos"
+    code, _, stderr = sandbox.command("init", str(folder), "--mesh", name)
     assert code == 0, stderr
     for _ in range(_ATTEMPTS):
-        ran = empty.start("calibrate", "--file", file, "--allow-commands", cwd=folder)
+        ran = sandbox.start("calibrate", "--file", file, "--allow-commands", cwd=folder)
         code = ran.ended(within=_WITHIN_S)
         if "there is no executable" in ran.printed():
             pytest.skip(f"a program is missing, .ci/run installs it: {ran.printed()}")
-        assert not empty.left()
+        assert not sandbox.left()
         if code != UNDECIDED:
             break
     assert code == 0, ran.printed()

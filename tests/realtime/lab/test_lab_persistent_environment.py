@@ -9,29 +9,29 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.lab.lab_crashes_setup import kill_both
-from tests.support.lab.lab_persistent_environment_setup import ID, read_env_status
-from tests.support.lab.lab_runs import WAIT_TIMEOUT_S, LabRun, Sandbox, assert_passed, wait_for
+from tests.support.lab.lab_runs import WAIT_TIMEOUT_S, LabRun, Sandbox, assert_passed, kill_both, read_env_status, wait_for
+
+ID = "standing-lab"
 
 
 @pytest.fixture
-def standing(corner: Sandbox) -> Iterator[Sandbox]:
+def standing(lab: Sandbox) -> Iterator[Sandbox]:
     """A sandbox with a persistent environment of three members."""
-    code, stdout, stderr = corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", ID)
+    code, stdout, stderr = lab.command("env", "up", str(lab.folder / "lab.yaml"), "--name", ID)
     assert code == 0, stderr
     assert ID in stdout
-    assert len(corner.members()) == 3
-    yield corner
-    code, _, stderr = corner.command("env", "down", ID)
+    assert len(lab.members()) == 3
+    yield lab
+    code, _, stderr = lab.command("env", "down", ID)
     assert code == 0, stderr
-    assert not corner.left()
+    assert not lab.left()
 
 
-def run_on(corner: Sandbox, scenario: str, out: str, *arguments: str) -> LabRun:
-    return corner.run(scenario, "--env", ID, *arguments, out=out)
+def run_on(lab: Sandbox, scenario: str, out: str, *arguments: str) -> LabRun:
+    return lab.run(scenario, "--env", ID, *arguments, out=out)
 
 
-ALL_UP = {"etcd-1": "up", "etcd-2": "up", "etcd-3": "up"}
+ALL_UP = {"node-1": "up", "node-2": "up", "node-3": "up"}
 
 
 @pytest.mark.sample(1)
@@ -60,15 +60,15 @@ def test_watchdog_reverts_fault_when_runner_is_killed(
     assert_passed(following)
 
 
-def wait_until_all_running(corner: Sandbox) -> float:
+def wait_until_all_running(lab: Sandbox) -> float:
     """Wait until three members are running and none is paused, and return the seconds taken."""
     began = time.monotonic()
 
     def whole() -> bool:
-        members = corner.members()
+        members = lab.members()
         return len(members) == 3 and not any(seen.stopped for seen in members)
 
-    wait_for(whole, within=WAIT_TIMEOUT_S, what=lambda: f"three running members: {corner.left()}")
+    wait_for(whole, within=WAIT_TIMEOUT_S, what=lambda: f"three running members: {lab.left()}")
     return time.monotonic() - began
 
 
@@ -161,7 +161,7 @@ def test_recovering_an_old_run_leaves_the_active_run_alone(standing: Sandbox) ->
     old.reached(ev.FaultInjected)
     kill_both(old)
     assert standing.command("env", "down", ID)[0] == 0
-    code, _, stderr = standing.command("env", "up", str(standing.folder / "etcd-lab.yaml"), "--name", ID)
+    code, _, stderr = standing.command("env", "up", str(standing.folder / "lab.yaml"), "--name", ID)
     assert code == 0, stderr
     run = run_on(standing, "leader-paused", "new")
     run.reached(ev.FaultInjected)
@@ -173,27 +173,27 @@ def test_recovering_an_old_run_leaves_the_active_run_alone(standing: Sandbox) ->
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=lambda number: number.name)
-def test_an_interrupted_env_up_leaves_no_member(corner: Sandbox, number: signal.Signals) -> None:
+def test_an_interrupted_env_up_leaves_no_member(lab: Sandbox, number: signal.Signals) -> None:
     """An interrupted ``env up`` stops everything that it started, and can be run again."""
-    words = ("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", ID)
-    first = corner.start(*words)
-    wait_for(corner.members, within=60, what="a first member")
+    words = ("env", "up", str(lab.folder / "lab.yaml"), "--name", ID)
+    first = lab.start(*words, "--var", "delay=8")
+    wait_for(lab.members, within=60, what="a first member")
     first.strike(number)
     assert first.ended() == 2, first.said()
-    corner.gone(what="interrupted env up")
-    assert corner.command(*words)[0] == 0
-    assert corner.command("env", "down", ID)[0] == 0
-    assert not corner.left()
+    lab.gone(what="interrupted env up")
+    assert lab.command(*words)[0] == 0
+    assert lab.command("env", "down", ID)[0] == 0
+    assert not lab.left()
 
 
-def test_env_down_cleans_up_after_a_killed_env_up(corner: Sandbox) -> None:
+def test_env_down_cleans_up_after_a_killed_env_up(lab: Sandbox) -> None:
     """After SIGKILL during ``env up``, a second ``env up`` reports the leftovers and ``env down`` removes them."""
-    words = ("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", ID)
-    first = corner.start(*words)
-    wait_for(corner.members, within=60, what="a first member")
+    words = ("env", "up", str(lab.folder / "lab.yaml"), "--name", ID)
+    first = lab.start(*words, "--var", "delay=8")
+    wait_for(lab.members, within=60, what="a first member")
     first.strike()
     first.ended()
-    code, _, stderr = corner.command(*words)
+    code, _, stderr = lab.command(*words)
     assert (code, f"env down {ID}" in stderr) == (2, True), stderr
-    assert corner.command("env", "down", ID)[0] == 0
-    assert not corner.left()
+    assert lab.command("env", "down", ID)[0] == 0
+    assert not lab.left()

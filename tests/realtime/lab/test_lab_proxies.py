@@ -10,21 +10,17 @@ import urllib.request
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.lab.lab_network_setup import possible
 from tests.support.lab.lab_runs import Sandbox, wait_for
 from tests.support.paths import ROOT
-
-__all__ = ["possible"]  # fixtures
-
 
 EXAMPLE = ROOT / "examples/flaky-api"
 NIGHTLY = pytest.mark.nightly
 
 
 @pytest.fixture
-def shop(corner: Sandbox) -> Sandbox:
-    shutil.copytree(EXAMPLE, corner.folder, dirs_exist_ok=True)
-    return corner
+def shop(sandbox: Sandbox) -> Sandbox:
+    shutil.copytree(EXAMPLE, sandbox.folder, dirs_exist_ok=True)
+    return sandbox
 
 
 def replace(shop: Sandbox, file: str, old: str, new: str) -> None:
@@ -57,11 +53,10 @@ def test_each_scenario_fails_one_weakness(shop: Sandbox, scenario, variable, obj
     assert [each["id"] for each in findings if each["verdict"] == "fail" and not each["informational"]] == [objective]
 
 
-@NIGHTLY
 def test_a_fault_that_meets_no_request_gives_no_pass(shop: Sandbox) -> None:
     """The counters show that the filter matched nothing."""
     replace(shop, "chaos-scenarios.yaml", "{status: 503}", "{path: ^/other}")
-    code, output = run_to_end(shop, "constant-errors")
+    code, output = run_to_end(shop, "constant-errors", "--retries=0")
     assert code == 2
     assert "the fault affected none of the" in output
 
@@ -76,7 +71,7 @@ def test_a_caller_that_also_connects_directly_gives_no_pass(shop: Sandbox) -> No
         "    ports: [http]\n",
         f'    ports: [http]\n    files: {{port: "${{member.port.http}}"}}\nclients: [{client}]\n',
     )
-    code, output = run_to_end(shop, "constant-errors")
+    code, output = run_to_end(shop, "constant-errors", "--retries=0")
     assert code == 2
     assert "batch connected to api directly" in output
 
@@ -91,9 +86,9 @@ def test_short_direct_connections_give_no_pass(shop: Sandbox, network: str, requ
     files = 'files: {url: "http://${member.host}:${member.port.http}/"}'
     replace(shop, "shop.yaml", "    ports: [http]\n", f"    ports: [http]\n    {files}\nclients: [{client}]\n{network}")
     for file in ("api.py", "shop.py") if network else ():
-        request.getfixturevalue("possible")
+        request.getfixturevalue("network_support")
         replace(shop, file, '"127.0.0.1"', '""')
-    code, output = run_to_end(shop, "constant-errors")
+    code, output = run_to_end(shop, "constant-errors", "--retries=0")
     assert code == 2
     assert "connected to api directly" in output
 
@@ -108,7 +103,7 @@ def test_retries_of_selected_requests_are_not_diluted(shop: Sandbox) -> None:
         api,
     ]
     probes = {"by-http": {"http": {"url": api}}, "by-command": {"command": fetch, "every": "1s", "timeout": "5s"}}
-    other = '{model: requests, rate: 100, http: {url: "http://${proxy.api.host}:${proxy.api.port}/other"}}'
+    other = '{model: requests, rate: 50, http: {url: "http://${proxy.api.host}:${proxy.api.port}/other"}}'
     for old, new in {
         "workloads:\n": f"workloads:\n  other: {other}\n",
         "indicators:\n": "indicators:\n"
@@ -123,21 +118,19 @@ def test_retries_of_selected_requests_are_not_diluted(shop: Sandbox) -> None:
     assert "api (path `^/price`) got up to" in output
 
 
-@NIGHTLY
 def test_an_unreachable_service_is_named(shop: Sandbox) -> None:
     """The dependency listens on another port than the proxy's."""
     replace(shop, "shop.yaml", "    ports: [http]\n", "    ports: [http, admin]\n")
     replace(shop, "shop.yaml", "{protocol: http}", "{protocol: http, port: admin}")
     replace(shop, "shop.yaml", '/"}}', '/"}, within: 3s}')
-    code, output = run_to_end(shop, "constant-errors")
+    code, output = run_to_end(shop, "constant-errors", "--retries=0")
     assert code != 0
     assert "the proxy of api cannot connect to its port 'admin' within 3s: connection refused" in output
 
 
-@NIGHTLY
 def test_a_proxy_that_dies_gives_no_verdict(shop: Sandbox) -> None:
     """The failures that follow are not the system's."""
-    run = shop.run("occasional-errors")
+    run = shop.run("constant-errors", "--retries=0")
     run.reached(ev.EffectObserved)
     os.kill(next(process.pid for process in shop.alive() if "proxy.server" in process.words), signal.SIGKILL)
     run.ended(within=240)
@@ -146,8 +139,7 @@ def test_a_proxy_that_dies_gives_no_verdict(shop: Sandbox) -> None:
     assert "the fault is not active in the proxy" in run.said() or "the proxy of api is not running" in run.said()
 
 
-@NIGHTLY
-def test_a_proxy_works_in_an_isolated_network(shop: Sandbox, possible: None) -> None:
+def test_a_proxy_works_in_an_isolated_network(shop: Sandbox, network_support: None) -> None:
     """The proxy runs in its service's namespace."""
     for file in ("api.py", "shop.py"):
         replace(shop, file, '"127.0.0.1"', '""')

@@ -13,12 +13,12 @@ from tests.support.lab.lab_yaml_files import shorten_deadlines
 
 @pytest.mark.parametrize(
     "number",
-    [signal.SIGTERM, *(one for one in (signal.SIGINT, signal.SIGHUP))],
+    [signal.SIGTERM, signal.SIGINT, signal.SIGHUP],
     ids=lambda number: number.name,
 )
-def test_one_signal_aborts_and_rolls_back(corner: Sandbox, number: signal.Signals) -> None:
+def test_one_signal_aborts_and_rolls_back(lab: Sandbox, number: signal.Signals) -> None:
     """A signal from CI, Ctrl-C or a closed terminal stops further faults, rolls back and gives exit code 2."""
-    run = corner.run("leader-paused-long")
+    run = lab.run("leader-paused-long")
     run.reached(ev.FaultInjected)
     run.strike(number)
     assert run.ended() == 2, run.said()
@@ -28,10 +28,10 @@ def test_one_signal_aborts_and_rolls_back(corner: Sandbox, number: signal.Signal
     assert len(run.events(ev.RevertDone)) == 1
 
 
-@pytest.mark.parametrize("phase", ["deploy", *(one for one in ("baseline", "settle"))])
-def test_signal_in_any_phase_leaves_the_environment_clean(corner: Sandbox, phase: str) -> None:
+@pytest.mark.parametrize("phase", ["deploy", "baseline", "settle"])
+def test_signal_in_any_phase_leaves_the_environment_clean(lab: Sandbox, phase: str) -> None:
     """A signal also aborts the run cleanly before the fault is injected and after it is reverted."""
-    run = corner.run("leader-paused")
+    run = lab.run("leader-paused", "--var", "delay=1")
     run.in_phase(phase)
     run.strike(signal.SIGTERM)
     assert run.ended() == 2, run.said()
@@ -42,9 +42,9 @@ def test_signal_in_any_phase_leaves_the_environment_clean(corner: Sandbox, phase
     assert bool(run.events(ev.RollbackStarted)) is (phase == "settle"), "cleaning an untouched environment is not an act"
 
 
-def test_second_ctrl_c_explains_that_rollback_continues(corner: Sandbox) -> None:
+def test_second_ctrl_c_explains_that_rollback_continues(lab: Sandbox) -> None:
     """A second SIGINT prints how to force an exit, and neither interrupts the rollback nor starts another."""
-    run = corner.run("leader-killed-long")
+    run = lab.run("leader-killed-long", "--var", "delay=2")
     run.reached(ev.FaultInjected)
     run.strike(signal.SIGINT)
     run.reached(ev.RevertIntended)
@@ -57,17 +57,15 @@ def test_second_ctrl_c_explains_that_rollback_continues(corner: Sandbox) -> None
     assert len(run.events(ev.RevertIntended)) == 1
 
 
-def test_hung_runner_is_killed_at_its_deadline_and_rolled_back(
-    corner: Sandbox, note_time: Callable[[str, float], None]
-) -> None:
+def test_hung_runner_is_killed_at_its_deadline_and_rolled_back(lab: Sandbox, note_time: Callable[[str, float], None]) -> None:
     """A stopped runner cannot roll back, so the watchdog kills it and rolls back when its intent's deadline passes."""
-    shorten_deadlines(corner.folder)
-    run = corner.run("leader-paused")
+    shorten_deadlines(lab.folder)
+    run = lab.run("leader-paused")
     deadline = run.reached(ev.FaultIntended).deadline
     run.reached(ev.FaultInjected)
     run.hang()
     assert run.ended(within=60) == 2
-    note_time("runner hung: deadline passed", corner.gone(what="hung runner"))
+    note_time("runner hung: deadline passed", lab.gone(what="hung runner"))
     verdict = assert_undone(run)
     assert verdict.outcome == "crashed"
     taken_over = next(entry for entry, _ in run.record().of(ev.WriterChanged))
@@ -75,12 +73,12 @@ def test_hung_runner_is_killed_at_its_deadline_and_rolled_back(
     assert "hung" in run.events(ev.WriterChanged)[0].reason
 
 
-def test_unexpected_member_death_prevents_a_pass(corner: Sandbox) -> None:
+def test_unexpected_member_death_prevents_a_pass(lab: Sandbox) -> None:
     """If a member that is not under a fault is killed from outside, the journal names it and the run does not pass."""
-    run = corner.run("leader-paused")
+    run = lab.run("leader-paused", "--retries=0")
     held = run.reached(ev.FaultIntended).members[0]
     run.reached(ev.FaultInjected)
-    victim = next(seen for seen in corner.members() if f"MESHKIT_CHAOS_MEMBER={held}" not in seen.words)
+    victim = next(seen for seen in lab.members() if f"MESHKIT_CHAOS_MEMBER={held}" not in seen.words)
     os.kill(victim.pid, signal.SIGKILL)
     assert run.ended() in (2, 3), run.said()
     verdict = assert_undone(run)

@@ -2,12 +2,11 @@
 
 import pytest
 
-from tests.support.lab.lab_runs import Sandbox
-from tests.support.lab.lab_start_during_fault_setup import STEPS, assert_passes
+from tests.support.lab.start_during_fault import STEPS, assert_passes
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("steps", STEPS)
-def test_a_process_starts_during_another_fault(tmp_path, steps):
+def test_a_process_starts_during_another_fault(sandbox, steps):
     """A wait for the member's readiness would time out and abort the run."""
-    assert_passes(Sandbox(tmp_path), "src/meshkit_chaos/packs/etcd/etcd-network.yaml", steps)
+    assert_passes(sandbox, "src/meshkit_chaos/packs/etcd/etcd-network.yaml", steps)

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason, mounted_below
-from tests.support.lab.lab_runs import Sandbox, wait_for
+from tests.support.lab.lab_runs import wait_for
 
 pytestmark = [
     pytest.mark.timeout(900),
@@ -60,18 +60,14 @@ scenarios:
 """
 
 
-@pytest.fixture
-def sandbox(tmp_path):
-    place = Sandbox(tmp_path)
-    try:
-        yield place
-        place.gone(what="leftovers")
-        assert mounted_below(place.temporary) == ()
-        wait_for(
-            lambda: bytes(place.temporary) not in subprocess.check_output(["losetup", "-l"]), within=10, what=lambda: "loop"
-        )
-    finally:
-        place.sweep()
+@pytest.fixture(autouse=True)
+def no_disk_is_left(sandbox):
+    yield
+    sandbox.gone(what="leftovers")
+    assert mounted_below(sandbox.temporary) == ()
+    wait_for(
+        lambda: bytes(sandbox.temporary) not in subprocess.check_output(["losetup", "-l"]), within=10, what="no loop device"
+    )
 
 
 def write_redis(sandbox, fault, environment=REDIS, **parameters):
@@ -111,7 +107,7 @@ def test_redis_loses_only_unsynced_writes_and_only_without_power(sandbox, fault,
     assert sum(map(bool, losses)) in losing, losses
 
 
-@NIGHTLY
+@pytest.mark.sample("true-1-fail")
 @pytest.mark.parametrize(("no_fsync", "times", "expected"), [("false", 5, "pass"), ("true", 1, "fail")])
 def test_etcd_loses_nothing_when_all_members_lose_power(sandbox, no_fsync, times, expected):
     """Three members keep every acknowledged write. Without fsync, the pack's workload shows the loss."""
@@ -129,7 +125,6 @@ def test_etcd_loses_nothing_when_all_members_lose_power(sandbox, no_fsync, times
     assert verdict == findings["consistent-numbers"]["verdict"] == expected, [one["sentence"] for one in findings.values()]
 
 
-@NIGHTLY
 def test_a_member_that_does_not_use_its_disk_cannot_pass(sandbox):
     """The power loss would be a plain kill."""
     write_redis(sandbox, "power-loss", REDIS.replace("redis.conf]", "redis.conf, --dir, ..]"))
@@ -149,18 +144,18 @@ def test_a_member_that_does_not_use_its_disk_cannot_pass(sandbox):
 def test_a_damaged_file_is_reported(sandbox, path, damage, verdict, finding, text):
     """The findings name the file or quote the member's error. Without a matching file, the run is invalid."""
     write_redis(sandbox, "corrupt-file", REDIS.replace("disk: 32mb", ""), path=path, damage=damage)
-    found, findings = run(sandbox, "--seed", "1")
+    found, findings = run(sandbox, "--seed", "1", "--retries=0")
     assert found == verdict
     assert text in findings[finding]["sentence"]
     assert "Ready to accept connections" not in findings[finding]["sentence"]  # the previous process printed that
 
 
-@NIGHTLY
+@pytest.mark.sample("fault.injected")
 @pytest.mark.parametrize(
     "event", ["deploy.intended", "fault.intended", "fault.injected", "revert.intended", "teardown.intended"]
 )
 def test_the_watchdog_removes_the_disk_of_a_killed_runner(sandbox, event):
-    """The fixture checks that no process, mount or loop device is left."""
+    """``no_disk_is_left`` checks that no process, mount or loop device is left."""
     write_redis(sandbox, "power-loss")
     started, journal = sandbox.run("it"), sandbox.folder / "out/runs/it/001/journal.jsonl"
     wait_for(lambda: journal.exists() and event in journal.read_text(), within=60, what=started.said)
@@ -181,7 +176,6 @@ def test_a_persistent_environment_is_rejected(sandbox, fault, parameters):
         assert (code, "destroy" in stdout + stderr) == (2, True)
 
 
-@NIGHTLY
 def test_lint_and_doctor_state_the_requirements(sandbox):
     """``lint`` names the missing key, and ``doctor`` lists both faults."""
     write_redis(sandbox, "power-loss", REDIS.replace("disk: 32mb", ""))
@@ -192,7 +186,7 @@ def test_lint_and_doctor_state_the_requirements(sandbox):
     assert all(fault in report for fault in ("power-loss", "corrupt-file"))
 
 
-@NIGHTLY
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("words", [("power-loss",), ("corrupt-file", "--with", "path=**/*.wal")], ids=str)
 def test_new_writes_a_scenario_whose_tests_pass(sandbox, words):
     """Both faults work in the simulation that ``new`` and ``test`` use."""
@@ -203,7 +197,6 @@ def test_new_writes_a_scenario_whose_tests_pass(sandbox, words):
     assert sandbox.command("test")[0] == 0
 
 
-@NIGHTLY
 def test_a_member_of_another_user_keeps_its_data_in_an_isolated_network(sandbox):
     """The remounted disk has the same owner, and is visible from the member's namespace."""
     environment = REDIS.replace("appendonly yes", "appendonly yes\n    protected-mode no") + "user: nobody\nnetwork: isolated\n"

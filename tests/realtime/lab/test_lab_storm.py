@@ -17,25 +17,25 @@ from tests.support.lab.lab_yaml_files import shorten_deadlines
 _SEEDS = "MESHKIT_CHAOS_STORM"
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample("0", "4", "6", "8", "10", "12", "13")
 @pytest.mark.parametrize("seed", range(int(os.environ.get(_SEEDS, "30"))))
 def test_disrupted_run_leaves_nothing_and_never_falsely_passes(
-    corner: Sandbox, note_blow: Callable[[DisruptionResult], None], seed: int
+    lab: Sandbox, note_blow: Callable[[DisruptionResult], None], seed: int
 ) -> None:
     """The watchdog cleans up, or ``recover`` does if it died too, and the record never evaluates to a false pass."""
     blow = Disruption.drawn(seed)
     if blow.kind == "SIGSTOP runner":
-        shorten_deadlines(corner.folder)
+        shorten_deadlines(lab.folder)
     with ExitStack() as after:
         disk = None
         if blow.kind == "full disk":
-            disk = small_disk(corner.folder / "disk", size=DISK_SIZE)
+            disk = small_disk(lab.folder / "disk", size=DISK_SIZE)
             after.callback(disk.close)
-            after.callback(corner.sweep)
+            after.callback(lab.sweep)
         try:
-            note_blow(DisruptedRun(blow, corner, disk).weather())
+            note_blow(DisruptedRun(blow, lab, disk).weather())
         except BaseException as error:
-            error.add_note(f"{blow}\nin {corner.folder}\nreplay: {replay_command(seed)}")
+            error.add_note(f"{blow}\nin {lab.folder}\nreplay: {replay_command(seed)}")
             raise
 
 

@@ -15,13 +15,10 @@ from meshkit_chaos.environments.kinds.process.impairments import condition_unava
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
 from tests.support.lab.disruptions import DISK_SIZE, DisruptedRun, Disruption, DisruptionResult, DisruptionScope
 from tests.support.lab.lab_disk import small_disk
-from tests.support.lab.lab_network_setup import possible
 from tests.support.lab.lab_runs import Sandbox
 from tests.support.lab.lab_yaml_files import enable_mutual_tls, shorten_deadlines
 from tests.support.lab.lease_mesh import replace_etcd_with_lease_mesh
 from tests.support.lab.leftovers import LEFTOVERS_PROPERTY, MachineSnapshot
-
-__all__ = ["possible"]  # fixtures
 
 _SEEDS = "MESHKIT_CHAOS_STORM_FAULTS"
 CHILD_PROCESS_STEPS = {
@@ -72,20 +69,20 @@ def _indented(text: str) -> str:
 
 
 @pytest.fixture
-def networked(corner: Sandbox, possible: None) -> Sandbox:
+def networked(etcd_lab: Sandbox, network_support: None) -> Sandbox:
     """The lab with a network for its members, and a scenario for each kind of fault."""
-    environment, file = corner.folder / "etcd-lab.yaml", corner.folder / "chaos-scenarios.yaml"
+    environment, file = etcd_lab.folder / "lab.yaml", etcd_lab.folder / "chaos-scenarios.yaml"
     text = environment.read_text(encoding="utf-8")
     text = text.replace("kind: process\n", "kind: process\nnetwork: isolated\n") + CUSTOM_ACTIONS + BUS
     environment.write_text(text, encoding="utf-8")
-    corner.extra["MESHKIT_CHAOS_ALLOW_COMMANDS"] = "1"
+    etcd_lab.extra["MESHKIT_CHAOS_ALLOW_COMMANDS"] = "1"
     file.write_text(file.read_text(encoding="utf-8") + build_fault_scenarios(), encoding="utf-8")
-    return corner
+    return etcd_lab
 
 
-def enable_member_disks(corner: Sandbox) -> None:
+def enable_member_disks(etcd_lab: Sandbox) -> None:
     """Give each member its own file system, large enough for the space that etcd preallocates."""
-    environment = corner.folder / "etcd-lab.yaml"
+    environment = etcd_lab.folder / "lab.yaml"
     text = environment.read_text(encoding="utf-8")
     environment.write_text(text.replace("kind: process\n", "kind: process\ndisk: 256mb\n"), encoding="utf-8")
 
@@ -102,13 +99,13 @@ def test_no_fault_leaves_anything_after_a_disruption(
         pytest.skip("; ".join(reasons))
     before = MachineSnapshot.now()
     if blow.scenario in CHILD_PROCESS_STEPS:
-        environment = networked.folder / "etcd-lab.yaml"
+        environment = networked.folder / "lab.yaml"
         environment.write_text(
             environment.read_text(encoding="utf-8").replace("command:\n", SUPERVISOR_COMMAND, 1), encoding="utf-8"
         )
     elif "move-clock" in pulls:
         replace_etcd_with_lease_mesh(networked.folder)
-        with (networked.folder / "etcd-lab.yaml").open("a", encoding="utf-8") as file:
+        with (networked.folder / "lab.yaml").open("a", encoding="utf-8") as file:
             file.write(BUS)
     if {"fill-disk", "limit-io", "discard-unsynced"} & {*pulls}:
         enable_member_disks(networked)

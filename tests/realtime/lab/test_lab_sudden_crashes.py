@@ -9,7 +9,6 @@ import time
 import pytest
 
 from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason
-from tests.support.lab.lab_runs import Sandbox
 from tests.support.paths import SUPPORT
 
 pytestmark = pytest.mark.timeout(300)
@@ -25,15 +24,6 @@ OPERATIONS = {
         "value": {"pattern": r"(\d+),"},
     },
 }
-
-
-@pytest.fixture
-def sandbox(tmp_path):
-    place = Sandbox(tmp_path)
-    try:
-        yield place
-    finally:
-        place.sweep()
 
 
 def write_files(sandbox, mode, steps, *, count=1, objective=None, **keys):

@@ -6,8 +6,6 @@ import sys
 
 import yaml
 
-from tests.support.lab.lab_runs import Sandbox
-
 HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
 SERVER = """import http.server, sys, time
 time.sleep(float(sys.argv[3]))
@@ -43,18 +41,14 @@ FILES = {
 }
 
 
-def test_the_command_deploys_the_file_with_the_variables_of_env_up(tmp_path):
+def test_the_command_deploys_the_file_with_the_variables_of_env_up(sandbox, tmp_path):
     """The path is relative, so the command works in another checkout too."""
     (tmp_path / "server.py").write_text(SERVER)
     for name, content in FILES.items():
         (tmp_path / name).write_text(yaml.safe_dump({"version": 1} | content))
-    sandbox = Sandbox(tmp_path)
-    try:
-        assert sandbox.command("env", "up", "lab.yaml", "--name", "shared", "--var", "delay=4")[0] == 0
-        assert sandbox.command("run", "--env", "shared", "--out", "out", within=120)[0] == 1
-        assert sandbox.command("env", "down", "shared")[0] == 0
-        (line,) = set(re.findall(r'"command": ?"([^"]+)"', sandbox.command("notify", "preview", "out")[1]))
-        assert "--env lab.yaml --var delay=4" in line
-        assert sandbox.command(*shlex.split(line)[1:], "--out", "again", within=120)[0] == 1
-    finally:
-        sandbox.sweep()
+    assert sandbox.command("env", "up", "lab.yaml", "--name", "shared", "--var", "delay=2")[0] == 0
+    assert sandbox.command("run", "--env", "shared", "--out", "out", within=120)[0] == 1
+    assert sandbox.command("env", "down", "shared")[0] == 0
+    (line,) = set(re.findall(r'"command": ?"([^"]+)"', sandbox.command("notify", "preview", "out")[1]))
+    assert "--env lab.yaml --var delay=2" in line
+    assert sandbox.command(*shlex.split(line)[1:], "--out", "again", within=120)[0] == 1

@@ -1,16 +1,13 @@
 """Tests of a real member that is restarted by a revert or a fault, and becomes ready too late or never."""
 
 import json
-import os
-import subprocess
 import sys
-import time
 
 import pytest
 import yaml
 
 from meshkit_chaos.verdict.results import read_results
-from tests.support.lab.lab_runs import Sandbox
+from tests.support.lab.lab_runs import wait_for
 
 # The server exits if it cannot accept a connection.
 SERVER = """import http.server, os, sys, time
@@ -62,10 +59,10 @@ HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
         "crashes-once",
     ],
 )
-def test_a_member_that_is_not_ready_in_time_misses_its_limit(tmp_path, on_restart, need, limit, verdict, step):
+def test_a_member_that_is_not_ready_in_time_misses_its_limit(sandbox, tmp_path, on_restart, need, limit, verdict, step):
     """Otherwise a hang would be better than a slow start, because a retry replaces an inconclusive run."""
     (tmp_path / "server.py").write_text(SERVER % on_restart)
-    check_verdict(tmp_path, [], on_restart, need, limit, verdict, step)
+    check_verdict(sandbox, tmp_path, [], on_restart, need, limit, verdict, step)
 
 
 @pytest.mark.sample(1)
@@ -80,31 +77,30 @@ def test_a_member_that_is_not_ready_in_time_misses_its_limit(tmp_path, on_restar
         (3, {"fault": "kill", "hold": "2s"}),
     ],
 )
-def test_a_member_that_crashes_at_once_misses_its_limit(tmp_path, crashes, step):
+def test_a_member_that_crashes_at_once_misses_its_limit(sandbox, tmp_path, crashes, step):
     """For ``crashes`` seconds, each new process exits before it can be observed."""
     (tmp_path / "server.py").write_text(SERVER % "pass")
     (tmp_path / "start.sh").write_text(
         f"if [ -e ran ]; then date +%s >> tries; [ $(($(date +%s) - $(head -1 tries))) -ge {crashes} ] || exit 1; fi\n"
         ': > ran; exec "$@"'
     )
-    check_verdict(tmp_path, ["sh", str(tmp_path / "start.sh")], "", "all", "1s", "fail", step)
+    check_verdict(sandbox, tmp_path, ["sh", str(tmp_path / "start.sh")], "", "all", "1s", "fail", step)
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("limit", "verdict", "step"), [("1s", "fail", KILL), ("1s", "fail", {"fault": "restart"}), ("30s", "inconclusive", KILL)]
 )
-def test_a_missed_limit_survives_a_killed_runner(tmp_path, limit, verdict, step):
+def test_a_missed_limit_survives_a_killed_runner(sandbox, tmp_path, limit, verdict, step):
     """CI systems kill a cancelled job long before the wait for a hanging member ends."""
     (tmp_path / "server.py").write_text(SERVER % f"time.sleep(5); open({str(tmp_path / 'late')!r}, 'w'); time.sleep(600)")
     write_files(tmp_path, [], "time.sleep(9)", "all", limit, step)
-    tool = [sys.executable, "-m", "meshkit_chaos"]
-    options = {"cwd": tmp_path, "env": os.environ | {"MESHKIT_CHAOS_STATE": str(tmp_path / "state")}}
-    with subprocess.Popen([*tool, "run", "--file=s.yaml", "--allow-commands", "--out=out"], **options) as runner:
-        while runner.poll() is None and not (tmp_path / "late").exists():
-            time.sleep(0.1)
-        runner.kill()
-    assert subprocess.run([*tool, "recover", "out", "--allow-commands", "--wait=1m"], check=False, **options).returncode == 0
+    runner = sandbox.start("run", "--file=s.yaml", "--allow-commands", "--out=out")
+    wait_for((tmp_path / "late").exists, within=120, what=runner.said)
+    runner.strike()
+    runner.ended()
+
+    assert sandbox.command("recover", "out", "--allow-commands", "--wait=1m", within=120)[0] == 0
     (run,) = read_results(tmp_path / "out").verdict.runs
     assert run.verdict == verdict, run.findings
 
@@ -128,14 +124,10 @@ def write_files(tmp_path, launcher, on_restart, need, limit, step):
     (tmp_path / "s.yaml").write_text(yaml.safe_dump(file))
 
 
-def check_verdict(tmp_path, launcher, on_restart, need, limit, verdict, step):
+def check_verdict(sandbox, tmp_path, launcher, on_restart, need, limit, verdict, step):
     """Run that scenario, and check its verdict."""
     write_files(tmp_path, launcher, on_restart, need, limit, step)
-    sandbox = Sandbox(tmp_path)
-    try:
-        _, _, stderr = sandbox.command("run", "--file", str(tmp_path / "s.yaml"), "--out", str(tmp_path / "out"), within=120)
-        assert (tmp_path / "out/verdict.json").exists(), stderr
-        (run,) = json.loads((tmp_path / "out/verdict.json").read_text())["runs"]
-        assert (run["verdict"], bool(sandbox.left())) == (verdict, False), run["findings"]
-    finally:
-        sandbox.sweep()
+    _, _, stderr = sandbox.command("run", "--file", str(tmp_path / "s.yaml"), "--out", str(tmp_path / "out"), within=120)
+    assert (tmp_path / "out/verdict.json").exists(), stderr
+    (run,) = json.loads((tmp_path / "out/verdict.json").read_text())["runs"]
+    assert (run["verdict"], bool(sandbox.left())) == (verdict, False), run["findings"]

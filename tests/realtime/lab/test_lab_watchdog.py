@@ -1,4 +1,4 @@
-"""Tests for the watchdog: races in which it could miss something, its deadlines, and the runner's heartbeat."""
+"""Tests for the watchdog process: races in which it could miss something, and runners that hang."""
 
 import json
 import os
@@ -6,17 +6,14 @@ import select
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.environments.commands.processes import pidfd_open
-from meshkit_chaos.faults import Resume
-from meshkit_chaos.run.rollback.watchdog import HeartbeatMonitor, _watch_runner, earliest_deadline
+from meshkit_chaos.run.rollback.watchdog import HeartbeatMonitor, _watch_runner
 from meshkit_chaos.verdict.journal import events as ev
-from meshkit_chaos.verdict.journal.record import Record
 from tests.support.lab.lab_runs import LabRun, Sandbox, assert_undone, let_pass, wait_for
 
 RUNNER_THAT_FORKS = """
@@ -53,87 +50,85 @@ os.wait()
 """
 
 
-def test_member_between_fork_and_exec_is_found(corner: Sandbox) -> None:
+def test_member_between_fork_and_exec_is_found(lab: Sandbox) -> None:
     """Such a member has no marker yet, but it holds the journal's lock until exec, so the watchdog waits for it."""
-    gate, folder = corner.folder / "gate", corner.folder / "out" / "runs" / "leader-paused" / "001"
+    gate, folder = lab.folder / "gate", lab.folder / "out" / "runs" / "leader-paused" / "001"
     os.mkfifo(gate)
-    file = corner.folder / "chaos-scenarios.yaml"
+    file = lab.folder / "chaos-scenarios.yaml"
     process = subprocess.Popen(
         [sys.executable, "-P", "-c", RUNNER_THAT_FORKS, str(folder), str(file), str(gate)],
-        env=corner.variables(),
+        env=lab.variables(),
         start_new_session=True,
     )
-    nowhere = corner.folder / "nothing"
+    nowhere = lab.folder / "nothing"
     nowhere.touch()
-    run = LabRun(corner, process, corner.folder / "out", "leader-paused", nowhere, nowhere)
+    run = LabRun(lab, process, lab.folder / "out", "leader-paused", nowhere, nowhere)
     run.in_phase("deploy")
     run.strike()
     run.ended()
     let_pass(0.3)
-    assert any(seen.is_watchdog for seen in corner.alive()), "the watchdog waits for what is between fork and exec"
+    assert any(seen.is_watchdog for seen in lab.alive()), "the watchdog waits for what is between fork and exec"
     gate.write_text("go on")
-    corner.gone(what="member between fork and exec")
+    lab.gone(what="member between fork and exec")
     assert_undone(run)
 
 
-def test_watchdog_survives_a_process_group_kill(corner: Sandbox) -> None:
+def test_watchdog_survives_a_process_group_kill(lab: Sandbox) -> None:
     """CI kills the whole process group, but the watchdog has its own session and still rolls back."""
-    run = corner.run("leader-paused-long")
+    run = lab.run("leader-paused-long")
     run.reached(ev.FaultInjected)
     os.killpg(run.process.pid, signal.SIGKILL)
     run.ended()
-    corner.gone(what="process group killed")
+    lab.gone(what="process group killed")
     assert_undone(run)
 
 
-@pytest.mark.parametrize(
-    "number",
-    [signal.SIGINT, signal.SIGTERM, signal.SIGHUP],
-    ids=lambda number: number.name,
-)
-def test_watchdog_ignores_termination_signals(corner: Sandbox, number: signal.Signals) -> None:
+def test_watchdog_ignores_termination_signals(lab: Sandbox) -> None:
     """SIGINT, SIGTERM and SIGHUP do not stop the watchdog, which still rolls back when the runner dies."""
-    run = corner.run("leader-paused-long")
+    run = lab.run("leader-paused-long")
     run.reached(ev.FaultInjected)
-    os.kill(run.watchdog, number)
+
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        os.kill(run.watchdog, number)
     run.strike()
+
     run.ended()
-    corner.gone(what=f"watchdog told {number.name}, runner killed")
+    lab.gone(what="watchdog signalled, runner killed")
     assert_undone(run)
 
 
-def test_late_watchdog_changes_nothing(corner: Sandbox) -> None:
+def test_late_watchdog_changes_nothing(lab: Sandbox) -> None:
     """A watchdog that is resumed after ``recover`` has already rolled back finds nothing to do and exits."""
-    run = corner.run("leader-paused-long")
+    run = lab.run("leader-paused-long")
     run.reached(ev.FaultInjected)
     watchdog = run.watchdog
     os.kill(watchdog, signal.SIGSTOP)
     run.strike()
     run.ended()
-    code, stdout, _ = corner.command("recover", str(run.out))
+    code, stdout, _ = lab.command("recover", str(run.out))
     assert code == 0, stdout
     lines = len(run.entries())
     os.kill(watchdog, signal.SIGCONT)
-    wait_for(lambda: not corner.alive(), within=60, what=lambda: f"the watchdog goes: {corner.left()}")
+    wait_for(lambda: not lab.alive(), within=60, what=lambda: f"the watchdog goes: {lab.left()}")
     assert_undone(run)
     assert len(run.entries()) == lines
 
 
-def test_runner_hung_in_a_revert_is_killed_at_its_deadline(corner: Sandbox) -> None:
+def test_runner_hung_in_a_revert_is_killed_at_its_deadline(lab: Sandbox) -> None:
     """The revert's deadline applies, rather than the fault's, which may be much later."""
-    scenarios = corner.folder / "chaos-scenarios.yaml"
+    scenarios = lab.folder / "chaos-scenarios.yaml"
     scenarios.write_text(scenarios.read_text().replace("within: 8s, verify", "within: 2s, verify"))
-    run = corner.run("leader-killed-long")
+    run = lab.run("leader-killed-long")
     held_until = run.reached(ev.FaultIntended).deadline
     run.reached(ev.FaultInjected)
-    for seen in corner.members():
+    for seen in lab.members():
         os.kill(seen.pid, signal.SIGSTOP)  # without its peers, the restarted member never becomes ready
     run.strike(signal.SIGINT)
     deadline = run.reached(ev.RevertIntended).deadline
     run.hang()
     assert not run.events(ev.RevertDone)
     assert run.ended(within=60) == 2
-    corner.gone(what="runner that hung while undoing")
+    lab.gone(what="runner that hung while undoing")
     assert_undone(run)
     taken_over = next(entry for entry, _ in run.record().of(ev.WriterChanged))
     assert deadline <= taken_over.t < held_until
@@ -141,11 +136,11 @@ def test_runner_hung_in_a_revert_is_killed_at_its_deadline(corner: Sandbox) -> N
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("standing", [False, True], ids=["deployed", "standing"])
-def test_the_next_run_starts_after_a_hung_run_was_killed(corner: Sandbox, standing: bool) -> None:
+def test_the_next_run_starts_after_a_hung_run_was_killed(lab: Sandbox, standing: bool) -> None:
     """The hung runner is killed before the rollback. The command reports that and runs the next scenario."""
     if standing:
-        assert corner.command("env", "up", str(corner.folder / "etcd-lab.yaml"), "--name", "lab")[0] == 0
-    run = corner.run("leader-paused", "leader-killed", *(("--env", "lab") if standing else ()))
+        assert lab.command("env", "up", str(lab.folder / "lab.yaml"), "--name", "lab")[0] == 0
+    run = lab.run("leader-paused", "leader-killed", *(("--env", "lab") if standing else ()))
     run.reached(ev.FaultInjected)
     runner = run.hang()
     assert run.ended(within=120) == 2, run.said()
@@ -158,40 +153,7 @@ def test_the_next_run_starts_after_a_hung_run_was_killed(corner: Sandbox, standi
     }
 
 
-def record_of(*events: ev.AnyEvent) -> Record:
-    return Record(entries=tuple(ev.Entry(seq=seq, t=seq, event=event) for seq, event in enumerate(events)))
-
-
 S = 10**9
-DEPLOY = ev.DeployIntended(marker="m", data="", deadline=100 * S)
-FAULT = ev.FaultIntended(node="a", fault="pause", members=("x",), calls=(), undo=(Resume("x"),), deadline=60 * S)
-REVERT = ev.RevertIntended(node="a", members=("x",), calls=(Resume("x"),), deadline=20 * S)
-
-
-@pytest.mark.sample(8)
-@pytest.mark.parametrize(
-    ("events", "expected"),
-    [
-        ((), None),
-        ((DEPLOY,), 100 * S),
-        ((DEPLOY, FAULT), 60 * S),
-        ((DEPLOY, FAULT, REVERT), 22 * S),
-        ((DEPLOY, FAULT, REVERT, ev.RevertDone(node="a")), 100 * S),
-        ((DEPLOY, FAULT, REVERT, ev.RevertFailed(node="a", reason="no")), 60 * S),
-        ((DEPLOY, ev.TeardownIntended(marker="m", deadline=30 * S)), 32 * S),
-        ((DEPLOY, ev.TeardownIntended(marker="m", deadline=30 * S), ev.TeardownDone(left=())), None),
-    ],
-)
-def test_earliest_pending_deadline_applies(events: tuple[ev.AnyEvent, ...], expected: int | None) -> None:
-    """Every unfinished intent has a deadline. Reverts and teardowns get a little longer to report their failure."""
-    assert earliest_deadline(record_of(*events)) == expected
-
-
-def test_retried_revert_has_a_new_deadline() -> None:
-    """A second revert intent after a failure has its own deadline."""
-    failed = ev.RevertFailed(node="a", reason="no")
-    again = ev.RevertIntended(node="a", members=("x",), calls=(), deadline=40 * S)
-    assert earliest_deadline(record_of(FAULT, REVERT, failed, again)) == 42 * S
 
 
 def test_watchdog_without_a_runner_exits_with_an_error(tmp_path: Path) -> None:
@@ -227,72 +189,6 @@ def test_runner_that_exits_at_its_deadline_is_rolled_back() -> None:
     finally:
         for one in (descriptor, reading, writing):
             os.close(one)
-
-
-class HeartbeatPipe:
-    """A runner's heartbeat pipe and its monitor, polled at times that the test chooses."""
-
-    def __init__(self) -> None:
-        self.reading, self.writing = os.pipe()
-        self.signs = HeartbeatMonitor(self.reading, os.getpid())
-        self.now = 0
-
-    def missing(self, *, looks: int, every: int = S // 10) -> bool:
-        """Poll ``looks`` times, ``every`` nanoseconds apart, and return whether the last poll found the heartbeat missing."""
-        for _ in range(looks):
-            self.now += every
-            missing = self.signs.is_overdue(self.now)
-        return missing
-
-    def show_life(self) -> None:
-        """Send one heartbeat."""
-        os.write(self.writing, b".")
-
-    def close(self) -> None:
-        os.close(self.reading)
-        os.close(self.writing)
-
-
-@pytest.fixture
-def pulse() -> Iterator[HeartbeatPipe]:
-    made = HeartbeatPipe()
-    try:
-        yield made
-    finally:
-        made.close()
-
-
-def test_heartbeat_is_missing_after_thirty_seconds(pulse: HeartbeatPipe) -> None:
-    """The heartbeat counts as missing after 300 silent polls, a tenth of a second apart."""
-    assert not pulse.missing(looks=300)
-    assert pulse.missing(looks=2)
-
-
-def test_one_heartbeat_resets_the_timer(pulse: HeartbeatPipe) -> None:
-    """Each heartbeat restarts the count, however rare heartbeats are on a busy machine."""
-    for _ in range(20):
-        assert not pulse.missing(looks=290)
-        pulse.show_life()
-
-
-def test_machine_suspend_does_not_count_as_silence(pulse: HeartbeatPipe) -> None:
-    """Hours between two polls, in which neither process ran, count no more than one slow poll."""
-    pulse.show_life()
-    assert not pulse.missing(looks=10)
-    assert not pulse.missing(looks=5, every=3600 * S)
-    assert not pulse.missing(looks=250)
-
-
-def test_starved_watchdog_waits_longer(pulse: HeartbeatPipe) -> None:
-    """If the watchdog itself runs only every five seconds, the runner may be silent for ten minutes."""
-    assert not pulse.missing(looks=120, every=5 * S)
-
-
-def test_closed_heartbeat_pipe_is_not_a_missing_heartbeat(pulse: HeartbeatPipe) -> None:
-    """The runner closes the pipe when its loop ends and it writes the report. Only deadlines apply after that."""
-    os.close(pulse.writing)
-    assert not pulse.missing(looks=1000)
-    pulse.writing = os.open(os.devnull, os.O_WRONLY)
 
 
 HEARTBEAT_PROGRAM = """
@@ -335,15 +231,15 @@ def test_stopped_runner_is_killed_without_a_deadline() -> None:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("phase", ["baseline", pytest.param("settle", marks=pytest.mark.nightly)])
-def test_runner_stopped_outside_a_fault_is_rolled_back(corner: Sandbox, phase: str) -> None:
+def test_runner_stopped_outside_a_fault_is_rolled_back(lab: Sandbox, phase: str) -> None:
     """With no deadline near, the missing heartbeat is noticed within half a minute, and nothing of the mesh is left."""
-    run = corner.run("leader-paused")
+    run = lab.run("leader-paused")
     run.in_phase(phase)
     run.hang()
     deadline = run.events(ev.DeployIntended)[0].deadline
     assert deadline - SystemClock().monotonic_ns() > 45 * S, "it is not the deadline that ends it"
     assert run.ended(within=60) == 2
-    corner.gone(what="runner stopped outside of any fault")
+    lab.gone(what="runner stopped outside of any fault")
     verdict = assert_undone(run)
     assert verdict.outcome == "crashed"
     assert "no heartbeat" in run.events(ev.WriterChanged)[0].reason

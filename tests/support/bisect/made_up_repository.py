@@ -1,7 +1,7 @@
 """Real git repositories of a small system written in C, with helpers that run the tool in them as a process.
 
-``python made_up_repository.py FOLDER [PERCENT]`` creates one to experiment in. It has thirty commits after the tag ``good``,
-one of which makes PERCENT per cent of runs fail.
+``python -m tests.support.bisect.made_up_repository FOLDER [PERCENT]`` creates one to experiment in. It has thirty commits after
+the tag ``good``, one of which makes PERCENT per cent of runs fail.
 """
 
 import json
@@ -9,9 +9,11 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
+
+from tests.support.preloaded.commands import program_path
 
 TINY_MESH = Path(__file__).with_name("tiny_mesh")
 AUTHORS = ("李明", "Jürgen Weiß", "Ada Okafor")
@@ -29,6 +31,9 @@ def retry_header(*, percent: int, milliseconds: int = 1100) -> dict[str, str]:
 
 class MadeUpRepository:
     """A test repository whose first commit has the tag ``good``. The tool's per-user files go to ``home``, next to it."""
+
+    program: Sequence[str] = ()
+    """Starts the commands instead of the preloaded server."""
 
     def __init__(self, folder: Path, *, like: Path = TINY_MESH, files: Mapping[str, str] | None = None) -> None:
         self.folder, self.home, self._made = folder, folder.parent / "home", 0
@@ -72,7 +77,7 @@ class MadeUpRepository:
         self.home.mkdir(exist_ok=True)
         places = dict.fromkeys(("XDG_CACHE_HOME", "XDG_STATE_HOME", "TMPDIR"), str(self.home))
         return subprocess.Popen(
-            [sys.executable, "-m", "meshkit_chaos", *words],
+            [*(self.program or [program_path()]), *words],
             cwd=self.folder,
             env={**os.environ, **places, "MESHKIT_CHAOS_ALLOW_COMMANDS": "1", "MESHKIT_CHAOS_TRACEBACK": "1", **variables},
             stdout=subprocess.PIPE,

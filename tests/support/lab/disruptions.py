@@ -140,13 +140,13 @@ class DisruptionResult:
 class DisruptedRun:
     """One run that is disrupted once."""
 
-    def __init__(self, blow: Disruption, corner: Sandbox, disk: SmallDisk | None) -> None:
+    def __init__(self, blow: Disruption, sandbox: Sandbox, disk: SmallDisk | None) -> None:
         self._blow = blow
-        self._corner = corner
+        self._sandbox = sandbox
         self._disk = disk
         self._kind: Kind = blow.kind
         self._began = time.monotonic()
-        self._run = disk.run(corner, blow.scenario) if disk else corner.run(blow.scenario)
+        self._run = disk.run(sandbox, blow.scenario) if disk else sandbox.run(blow.scenario)
         self._struck = 0
         self._mesh_up = False
 
@@ -191,7 +191,7 @@ class DisruptedRun:
         victim = self._victim()
         if victim is None or self._over:
             return False
-        self._mesh_up = bool(self._corner.members() or self._corner.data_folders())
+        self._mesh_up = bool(self._sandbox.members() or self._sandbox.data_folders())
         self._struck = time.monotonic_ns()
         with contextlib.suppress(ProcessLookupError):  # it has just exited by itself
             self._hit(victim)
@@ -211,7 +211,7 @@ class DisruptedRun:
         """Return the pid of a matching process, chosen by the seed, or None if the run ended before there was one."""
 
         def look() -> list[int] | bool:
-            return sorted(seen.pid for seen in self._corner.alive() if fits(seen)) or self._over
+            return sorted(seen.pid for seen in self._sandbox.alive() if fits(seen)) or self._over
 
         found = wait_for(look, within=60, what="whom to strike")
         return random.Random(self._blow.seed).choice(found) if isinstance(found, list) else None
@@ -265,9 +265,9 @@ class DisruptedRun:
 
     def _await_no_mesh(self, *, within: float, what: str) -> None:
         wait_for(
-            lambda: self._cannot_deploy() and not self._corner.members() and not self._corner.data_folders(),
+            lambda: self._cannot_deploy() and not self._sandbox.members() and not self._sandbox.data_folders(),
             within=within,
-            what=lambda: f"{what}; left: {self._corner.left()}",
+            what=lambda: f"{what}; left: {self._sandbox.left()}",
         )
 
     def _cannot_deploy(self) -> bool:
@@ -276,26 +276,26 @@ class DisruptedRun:
 
     def _await_end(self) -> float:
         self._run.ended(within=60)
-        wait_for(lambda: not self._corner.alive(), within=WAIT_TIMEOUT_S, what=lambda: f"all are gone: {self._corner.left()}")
+        wait_for(lambda: not self._sandbox.alive(), within=WAIT_TIMEOUT_S, what=lambda: f"all are gone: {self._sandbox.left()}")
         return 0.0
 
     def _recover(self) -> float:
         """With runner and watchdog dead, check that runs are rejected until ``recover`` succeeds, and return its duration."""
         self._run.ended()
-        wait_for(lambda: not any(seen.is_watchdog for seen in self._corner.alive()), within=60, what="a dead watchdog")
-        left = self._corner.left()
-        again = self._corner.run(self._blow.scenario)
+        wait_for(lambda: not any(seen.is_watchdog for seen in self._sandbox.alive()), within=60, what="a dead watchdog")
+        left = self._sandbox.left()
+        again = self._sandbox.run(self._blow.scenario)
         code = again.ended()
         assert code in ((3,) if left else (3, 4)), f"{left or 'nothing'} is left, and `run` ended with {code}: {again.said()}"
         assert code == 4 or f"recover {self._run.out}" in again.said(), again.said()
         before = time.monotonic()
-        code, stdout, stderr = self._corner.command("recover", str(self._run.out))
+        code, stdout, stderr = self._sandbox.command("recover", str(self._run.out))
         assert code == 0, stdout + stderr
         assert ("rolled back; the environment is clean" in stdout) or not left, stdout
         return time.monotonic() - before
 
     def _assert_nothing_left(self) -> None:
-        assert not self._corner.left(), f"left: {self._corner.left()}"
+        assert not self._sandbox.left(), f"left: {self._sandbox.left()}"
         for entry in self._run.entries()[:1]:
             assert isinstance(entry.event, ev.RunStarted)
             assert find_marked(entry.event.run) == (), "something bears the marker"
@@ -333,7 +333,7 @@ class DisruptedRun:
         assert recovered.ended() == 0, recovered.printed() + recovered.said()
         stdout = recovered.printed()
         assert "rolled back;" not in stdout or self._disk, f"it was undone already, and yet there was something to do: {stdout}"
-        file = str(self._corner.folder / "chaos-scenarios.yaml")
+        file = str(self._sandbox.folder / "chaos-scenarios.yaml")
         again = self._command("run", self._blow.scenario, "--file", file, "--out", self._place)
         assert again.ended() == 4, f"results are never mixed: {again.said()}"
 
@@ -342,4 +342,4 @@ class DisruptedRun:
         return str(self._disk.folder / "out" if self._disk else self._run.out)
 
     def _command(self, *arguments: str) -> LabRun:
-        return self._corner.start(*arguments, within=self._disk.inside if self._disk else ())
+        return self._sandbox.start(*arguments, within=self._disk.inside if self._disk else ())

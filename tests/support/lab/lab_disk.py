@@ -31,11 +31,11 @@ class SmallDisk:
         """The command prefix that runs a program in the disk's mount namespace."""
         return ("nsenter", "-m", "-t", str(self._keeper.pid), "--")
 
-    def run(self, corner: Sandbox, scenario: str, *arguments: str) -> LabRun:
+    def run(self, sandbox: Sandbox, scenario: str, *arguments: str) -> LabRun:
         """Start a run of ``scenario`` that writes its results to this disk."""
-        file = str(corner.folder / "chaos-scenarios.yaml")
+        file = str(sandbox.folder / "chaos-scenarios.yaml")
         words = ("run", scenario, "--file", file, "--out", str(self.folder / "out"), *arguments)
-        return corner.start(*words, scenario=scenario, out=self.seen / "out", within=self.inside)
+        return sandbox.start(*words, scenario=scenario, out=self.seen / "out", within=self.inside)
 
     def fill(self) -> None:
         """Write until not a single byte fits, even if another process frees space meanwhile."""

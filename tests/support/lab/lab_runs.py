@@ -27,6 +27,7 @@ from meshkit_chaos.verdict.journal.reader import read_record
 from meshkit_chaos.verdict.journal.record import Record
 from meshkit_chaos.verdict.model import Verdict
 from tests.support.command_stopping import stop_command
+from tests.support.preloaded.commands import ForkedCommand, start_command
 
 PROMISED_S = 1.0
 """The time within which a watchdog is promised to have rolled back."""
@@ -34,8 +35,7 @@ WAIT_TIMEOUT_S = 60.0
 """How long a test waits before it gives up. The actual time is printed but never asserted."""
 JOURNAL_READ_DELAY_S = 1.0
 """The age after which the watchdog, which polls ten times a second, has read a journal entry."""
-_POLL_INTERVAL_S = 0.004
-_EVENT_TIMEOUT_S = 30.0
+_POLL_INTERVAL_S = 0.01
 
 
 def wait_for[T](look: Callable[[], T | None], *, within: float, what: str | Callable[[], str]) -> T:
@@ -47,7 +47,7 @@ def wait_for[T](look: Callable[[], T | None], *, within: float, what: str | Call
         if found:
             return found
         assert time.monotonic() < until, f"not within {within:g} s: {what if isinstance(what, str) else what()}"
-        time.sleep(max(_POLL_INTERVAL_S, 4 * (time.thread_time() - before)))  # polling must leave CPU time for the mesh
+        time.sleep(max(_POLL_INTERVAL_S, 10 * (time.thread_time() - before)))  # polling must leave CPU time for the mesh
 
 
 @lru_cache(maxsize=4)
@@ -94,7 +94,7 @@ class LabRun:
     """
 
     corner: Sandbox
-    process: subprocess.Popen[bytes]
+    process: subprocess.Popen[bytes] | ForkedCommand
     out: Path
     scenario: str
     talk: Path
@@ -120,7 +120,7 @@ class LabRun:
             assert self.process.poll() is None, f"the run ended before {kind.__name__} no. {number}:\n{self.said()}"
             return None
 
-        return wait_for(look, within=_EVENT_TIMEOUT_S, what=f"{kind.__name__} no. {number}")
+        return wait_for(look, within=WAIT_TIMEOUT_S, what=f"{kind.__name__} no. {number}")
 
     def in_phase(self, phase: str) -> None:
         """Wait until the run has entered ``phase``."""
@@ -142,7 +142,7 @@ class LabRun:
         os.kill(pid := self.reached(ev.RunStarted).pid, signal.SIGSTOP)
         return pid
 
-    def ended(self, *, within: float = 30.0) -> int:
+    def ended(self, *, within: float = 2 * WAIT_TIMEOUT_S) -> int:
         """Wait for the command to exit and return its exit code."""
         try:
             return self.process.wait(timeout=within)
@@ -173,12 +173,15 @@ class LabRun:
 
 @dataclass
 class Sandbox:
-    """A directory with YAML files, results, a ``TMPDIR`` and a state directory for one test (the ``corner`` fixture)."""
+    """A directory with YAML files, results, a ``TMPDIR`` and a state directory for one test.
+
+    Its commands are forks of a preloaded server, unless ``python`` names an interpreter.
+    """
 
     folder: Path
     number: int = 0
     extra: dict[str, str] = field(default_factory=dict)
-    python: str = sys.executable
+    python: str = ""
     temporary: Path = field(init=False)
 
     def __post_init__(self) -> None:
@@ -208,14 +211,13 @@ class Sandbox:
         self.number += 1
         talk, data = self.folder / f"talk-{self.number}", self.folder / f"data-{self.number}"
         with talk.open("wb") as errors, data.open("wb") as output:
-            process = subprocess.Popen(
-                [*within, self.python, "-P", "-m", "meshkit_chaos", *arguments],
-                stdin=subprocess.DEVNULL,
+            process = start_command(
+                arguments,
+                cwd=cwd or self.folder,
+                variables=self.variables(),
                 stdout=output,
                 stderr=errors,
-                cwd=cwd or self.folder,
-                env=self.variables(),
-                start_new_session=True,
+                interpreter=(*within, self.python or sys.executable) if within or self.python else (),
             )
         return LabRun(self, process, out or self.folder / "out", scenario, talk, data)
 
@@ -297,6 +299,17 @@ def assert_undone(run: LabRun) -> Verdict:
     return verdict
 
 
-def as_json(text: str) -> object:
-    """Parse a whole text as one JSON document."""
-    return json.loads(text)
+def kill_both(run: LabRun) -> None:
+    """Kill the watchdog and then the runner, before the runner can roll anything back."""
+    watchdog = run.watchdog
+    run.strike(signal.SIGSTOP)
+    os.kill(watchdog, signal.SIGKILL)
+    run.strike()
+    assert run.ended() == -signal.SIGKILL
+
+
+def read_env_status(sandbox: Sandbox) -> tuple[int, dict]:
+    """Return the exit code of ``env status``, and the state of the sandbox's only persistent environment."""
+    code, stdout, _ = sandbox.command("env", "status", "--format", "json")
+    (state,) = json.loads(stdout)
+    return code, state

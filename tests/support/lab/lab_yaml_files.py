@@ -1,22 +1,36 @@
-"""The lab's YAML files: three etcd members with fast elections, and scenarios short enough to interrupt often.
+"""The lab's YAML files: three light nodes or etcd members, and scenarios short enough to interrupt often.
 
 Scrapes are slow and limits are generous, so that a busy machine neither drops a sample nor misses a limit. An election may
 therefore fit between two samples, so no objective requires one to be seen. This makes the verdicts predictable; other tests
 measure how fast etcd is.
 """
 
+import sys
 from pathlib import Path
 
 
-def write_lab_files(folder: Path) -> None:
-    """Write the lab's scenario file and environment file into ``folder``."""
-    (folder / "etcd-lab.yaml").write_text(ENVIRONMENT, encoding="utf-8")
+def write_light_lab(folder: Path) -> None:
+    """Write the scenarios, and an environment of the nodes in ``light_node.py``."""
+    (folder / "lab.yaml").write_text(LIGHT_NODES, encoding="utf-8")
+    (folder / "chaos-scenarios.yaml").write_text(SCENARIOS.replace("etcd_server_", "node_"), encoding="utf-8")
+
+
+def write_etcd_lab(folder: Path) -> None:
+    """Write the scenarios, and an environment of etcd members with fast elections."""
+    (folder / "lab.yaml").write_text(ETCD, encoding="utf-8")
     (folder / "chaos-scenarios.yaml").write_text(SCENARIOS, encoding="utf-8")
+
+
+def isolate_network(folder: Path) -> None:
+    """Give the members an isolated network, and add scenarios with network faults."""
+    environment, scenarios = folder / "lab.yaml", folder / "chaos-scenarios.yaml"
+    environment.write_text(environment.read_text(encoding="utf-8") + "network: isolated\n", encoding="utf-8")
+    scenarios.write_text(scenarios.read_text(encoding="utf-8").rstrip() + NETWORK_SCENARIOS, encoding="utf-8")
 
 
 def shorten_deadlines(folder: Path) -> None:
     """Make the deadlines as short as the YAML files allow: no readiness check, and one second for the rollback."""
-    environment, scenarios = folder / "etcd-lab.yaml", folder / "chaos-scenarios.yaml"
+    environment, scenarios = folder / "lab.yaml", folder / "chaos-scenarios.yaml"
     text = environment.read_text(encoding="utf-8")
     ready = text[text.index("ready:") : text.index("roles:")]
     environment.write_text(text.replace(ready, ""), encoding="utf-8")
@@ -26,7 +40,7 @@ def shorten_deadlines(folder: Path) -> None:
 
 def enable_mutual_tls(folder: Path) -> None:
     """Make members and clients use TLS and accept only certificates issued by the run."""
-    environment = folder / "etcd-lab.yaml"
+    environment = folder / "lab.yaml"
     text = environment.read_text(encoding="utf-8").replace("http://", "https://")
     own = [f"{{}}{flag}=${{{{certificate.{what}}}}}" for flag, what in _TLS_FLAGS.items()]
     flags = [*(one.format("--") for one in own), *(one.format("--peer-") for one in own), *_CLIENT_AUTH_FLAGS]
@@ -41,7 +55,23 @@ _TLS_FLAGS = {"cert-file": "cert", "key-file": "key", "trusted-ca-file": "author
 _CLIENT_AUTH_FLAGS = ("--client-cert-auth", "--peer-client-cert-auth")
 
 
-ENVIRONMENT = """\
+LIGHT_NODES = """\
+version: 1
+name: lab
+kind: process
+vars: {python: "%s", node: "%s", delay: "0"}
+members: {count: 3, name: "node-${index}"}
+ports: [http]
+command: ["${var.python}", -IS, "${var.node}", "${member.host}", "${member.port.http}", "${var.delay}", "${joined.all}"]
+joined:
+  all: {item: "${member.host}:${member.port.http}"}
+ready: {http: {url: "http://${member.host}:${member.port.http}/ready"}, within: 10s}
+roles:
+  leader: {http: {url: "http://${member.host}:${member.port.http}/leader", path: leads, equals: 1}}
+metrics: {url: "http://${member.host}:${member.port.http}/metrics", every: 500ms, timeout: 500ms, page_age: 0s}
+""" % (sys.executable, Path(__file__).with_name("light_node.py"))  # noqa: UP031  # the YAML is full of braces
+
+ETCD = """\
 version: 1
 name: etcd-lab
 kind: process
@@ -79,7 +109,7 @@ metrics: {url: "http://${member.host}:${member.port.client}/metrics", every: 500
 
 SCENARIOS = """\
 version: 1
-environment: etcd-lab.yaml
+environment: lab.yaml
 defaults:
   steady_state: {for: 1200ms, indicators: [one-leader]}
   rollback: {within: 8s, verify: [one-leader]}
@@ -108,4 +138,23 @@ scenarios:
     timeout: 30s
     steps: [{fault: kill, id: strike, target: {role: leader}, hold: 20s}]
     objectives: [{converge: one-leader, within: 4s, settle: 1s, disturbance: optional}]
+"""
+
+
+NETWORK_SCENARIOS = """
+  - id: leader-isolated
+    title: A leader that is cut off is replaced within four seconds
+    timeout: 30s
+    steps: [{fault: partition, id: cut, target: {role: leader}, hold: 1500ms}]
+    objectives: [{converge: one-leader, within: 4s, settle: 1s, disturbance: optional}]
+  - id: leader-isolated-long
+    title: A cut that is still in force when something else goes wrong
+    timeout: 30s
+    steps: [{fault: partition, id: cut, target: {role: leader}, hold: 20s}]
+    objectives: [{converge: one-leader, within: 4s, settle: 1s, disturbance: optional}]
+  - id: leader-slow
+    title: A leader whose packets are late stays the leader
+    timeout: 30s
+    steps: [{fault: latency, id: slow, target: {role: leader}, with: {delay: 15ms, jitter: 3ms}, hold: 1500ms}]
+    objectives: [{stay: one-leader, during: hold, tolerate: 2s}]
 """

@@ -75,7 +75,7 @@ def write_wall_clock_lease_mesh(folder: Path) -> None:
 
 def replace_etcd_with_lease_mesh(folder: Path) -> None:
     """Use the lease mesh in the lab's YAML files. etcd is written in Go and so is immune to clock faults."""
-    (folder / "etcd-lab.yaml").write_text(_ENVIRONMENT, encoding="utf-8")
+    (folder / "lab.yaml").write_text(_ENVIRONMENT, encoding="utf-8")
     scenarios = folder / "chaos-scenarios.yaml"
     text = scenarios.read_text(encoding="utf-8")
     scenarios.write_text(text.replace("sum(etcd_server_is_leader)", "sum(lease_is_leader)"), encoding="utf-8")

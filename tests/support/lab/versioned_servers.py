@@ -1,6 +1,8 @@
 """Two web servers whose build is a script with a version, and a log of their starts that does not depend on the tool."""
 
+import hashlib
 import json
+import subprocess
 import sys
 from pathlib import Path
 
@@ -52,6 +54,7 @@ while True:
 URL = "http://${member.host}:${member.port.web}/"
 ALL = {"fault": "upgrade", "target": {"share": "100%"}, "with": {"pause": "0s"}}
 ONE = {"fault": "upgrade", "target": {"names": ["a"]}}
+OTHER = {"binaries": {"server": "other.py"}}
 BACK = ALL | {"with": {"to": "old", "pause": "0s"}}
 
 
@@ -106,3 +109,21 @@ def add_set_workload(folder: Path, **objective) -> None:
     scenarios["workloads"] = {"values": {"model": "set", "members": "random", "operations": operations}}
     scenarios["scenarios"][0]["objectives"].append({"consistent": "values"} | objective)
     (folder / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
+
+
+def digest(file: Path) -> str:
+    return hashlib.sha256(file.read_bytes()).hexdigest()
+
+
+def git(folder: Path, *words: str) -> str:
+    return subprocess.check_output(
+        ["git", "-c", "user.name=t", "-c", "user.email=t@example.com", *words], cwd=folder, text=True
+    )
+
+
+def commit(folder: Path, *tags: str) -> None:
+    git(folder, "init", "--quiet", "--initial-branch=main")
+    git(folder, "add", *(one.name for one in folder.iterdir() if one.suffix in {".py", ".yaml", ".md"}))
+    git(folder, "commit", "--quiet", "--allow-empty", "--message=Change")
+    for tag in tags:
+        git(folder, "tag", tag)

@@ -10,7 +10,7 @@ from meshkit_chaos import conformance as kit
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, Kill, LeverCall, MemberState, Pause, Resume, Shape, Start, lever_name
-from tests.support.conformance.conformance_setup import run_in_new_virtual_loop, simulated, simulated_case
+from tests.support.conformance.conformance_cases import run_in_new_virtual_loop, simulated, simulated_case
 
 Defect = Callable[[SimulatedEnvironment], None]
 

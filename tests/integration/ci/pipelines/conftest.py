@@ -1,5 +1,6 @@
 """The fixtures of this folder."""
 
-from tests.support.ci.pipelines.fixtures import etcd, outside_ci, own_state
+from tests.support.ci.pipelines.fixtures import outside_ci, own_state
+from tests.support.lab.fixtures import etcd
 
 __all__ = ["etcd", "outside_ci", "own_state"]

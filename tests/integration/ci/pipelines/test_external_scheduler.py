@@ -3,13 +3,13 @@
 import os
 import re
 import subprocess
-import sys
 from pathlib import Path
 
 from tests.support.ci.pipelines.act_runner import git
 from tests.support.notify.fake_slack import FakeSlack
 from tests.support.notify.threaded_server import serve_in_thread
 from tests.support.paths import ROOT
+from tests.support.preloaded.commands import search_path
 
 POLICY = """\
 version: 1
@@ -51,7 +51,7 @@ def test_missing_nightly_run_is_notified_once_across_machines(tmp_path: Path) ->
             variables = {
                 **os.environ,
                 **{f"GIT_{who}_{what}": "chaos@example.org" for who in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")},
-                "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+                "PATH": search_path(),
                 "SLACK_TOKEN": slack.token,
             }
             done = subprocess.run(

@@ -71,14 +71,15 @@ def run_pipeline(repository, *words, ref="main", scopes=SCOPES, folder=None, **v
 
 
 @pytest.fixture
-def repository(tmp_path: Path) -> StarterRepository:
+def repository(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> StarterRepository:
     """A repository whose jobs create their virtual environment without pip, which saves several seconds in each job."""
     made = StarterRepository(tmp_path)
     python = tmp_path / "bin/python3"
     python.parent.mkdir()
-    python.write_text(f'#!/bin/sh\nexec "{sys.executable}" "$@" --without-pip\n')
+    python.write_text(f'#!/bin/sh\nexec "{sys.executable}" -S "$@" --without-pip\n')
     python.chmod(0o755)
     made.variables["PATH"] = f"{python.parent}:{made.variables['PATH']}"
+    made.variables["NODE_COMPILE_CACHE"] = str(tmp_path_factory.getbasetemp() / "node-cache")
     return made
 
 

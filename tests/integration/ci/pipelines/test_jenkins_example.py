@@ -39,7 +39,7 @@ def run_stage(repository: StarterRepository, name: str, commit: str, **variables
 
 
 def test_the_jenkinsfile_releases_only_a_commit_that_passed(tmp_path) -> None:
-    """A green night releases, and a red night in the same workspaces does not. The next test covers the installation."""
+    """A green night releases, and a red night in the same workspaces does not."""
     repository = StarterRepository(tmp_path)
     link = 'mkdir -p .venv-chaos/bin && ln -sf "$(command -v meshkit-chaos)" .venv-chaos/bin'
     for name, text in {"install-chaos.sh": link, "release.sh": 'echo "released $1"', ".gitignore": ".venv-chaos/"}.items():
@@ -52,18 +52,3 @@ def test_the_jenkinsfile_releases_only_a_commit_that_passed(tmp_path) -> None:
             assert done.returncode == code, done.stdout + done.stderr
         done = run_stage(repository, "Release", commit, BRANCH_NAME="v1", TAG_NAME="v1", BUILD_NUMBER="1")
         assert (done.returncode, f"released {commit}" in done.stdout) == (code, not code), done.stdout + done.stderr
-
-
-def test_the_install_script_installs_the_pinned_versions(tmp_path, monkeypatch) -> None:
-    """Every installed dependency has the version in the constraints. This test uses pip's configured index."""
-    constraints = shutil.copy(ROOT / "src/meshkit_chaos/ci/pipelines/constraints.txt", tmp_path / "chaos-constraints.txt")
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("TOOL_SOURCE", str(ROOT))
-    subprocess.run(["sh", "-c", PAGE.partition("```shell\n")[2].partition("```")[0]], check=True)
-    subprocess.run([".venv-chaos/bin/meshkit-chaos", "ci", "--help"], check=True)
-    frozen = subprocess.check_output(
-        [".venv-chaos/bin/python", "-I", "-m", "pip", "freeze", "--exclude=meshkit-chaos"], text=True
-    )
-    installed, pinned = (set(text.lower().replace("_", "-").split()) for text in (frozen, constraints.read_text()))
-    assert installed
-    assert installed <= pinned

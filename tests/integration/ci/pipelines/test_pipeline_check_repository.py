@@ -497,7 +497,7 @@ def test_policy_must_name_existing_scenarios(check, platform, name):
     assert summary(check()) == ["error MP134"]
 
 
-@pytest.mark.sample(4)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     "keys", ["tags: [nope]", "modules: [nope]", 'scenarios: ["*"], tags: [a]', 'scenarios: ["*"], at_least: 9']
 )

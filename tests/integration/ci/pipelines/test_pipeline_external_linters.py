@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.ci.pipelines.generator import PINS
-from tests.support.ci.pipelines.pipeline_external_linters_setup import CHECKERS, run_linter
+from tests.support.ci.pipelines.external_linters import CHECKERS, run_linter
 from tests.support.ci.pipelines.shipped_pipelines import (
     CLUSTER_SETTINGS,
     PRIVILEGED_SETTINGS,

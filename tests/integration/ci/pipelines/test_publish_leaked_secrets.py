@@ -6,7 +6,7 @@ import pytest
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.verdict.results import read_results
-from tests.support.ci.pipelines.publish_leaked_secrets_setup import SECRET_VALUE, find_files_with_secret, plant_leaked_secret
+from tests.support.ci.pipelines.leaked_secrets import SECRET_VALUE, find_files_with_secret, plant_leaked_secret
 from tests.support.history.history_builder import evidence_of, write_results_dir
 
 

@@ -38,7 +38,7 @@ def write_slower_demo(workspace: Path) -> None:
 
 
 @pytest.fixture
-def corner(tmp_path: Path, etcd: None) -> Iterator[Sandbox]:
+def workspace(tmp_path: Path, etcd: None) -> Iterator[Sandbox]:
     """A job's workspace. Any processes left in it are ended afterwards."""
     place = Sandbox(tmp_path)
     write_slower_demo(tmp_path)
@@ -57,59 +57,62 @@ def corner(tmp_path: Path, etcd: None) -> Iterator[Sandbox]:
         place.sweep()
 
 
-def start_nightly_step(corner: Sandbox, name: str) -> subprocess.Popen[bytes]:
+def start_nightly_step(workspace: Sandbox, name: str) -> subprocess.Popen[bytes]:
     return start_step(
-        find_step(NIGHTLY, "chaos", name), folder=corner.folder, variables=corner.variables(), output=corner.folder / "said.txt"
+        find_step(NIGHTLY, "chaos", name),
+        folder=workspace.folder,
+        variables=workspace.variables(),
+        output=workspace.folder / "said.txt",
     )
 
 
-def run_always_step(corner: Sandbox, name: str) -> int:
+def run_always_step(workspace: Sandbox, name: str) -> int:
     """Run a step that has ``if: always()``, and return its exit code."""
     assert find_step(NIGHTLY, "chaos", name)["if"] == "always()"
-    return start_nightly_step(corner, name).wait(timeout=300)
+    return start_nightly_step(workspace, name).wait(timeout=300)
 
 
-def start_and_wait_for_fault(corner: Sandbox) -> subprocess.Popen[bytes]:
+def start_and_wait_for_fault(workspace: Sandbox) -> subprocess.Popen[bytes]:
     """Start the step that runs the scenarios, and return once its fault is injected."""
-    process = start_nightly_step(corner, "ci run")
-    journals = corner.folder / "chaos-results"
+    process = start_nightly_step(workspace, "ci run")
+    journals = workspace.folder / "chaos-results"
 
     def injected() -> bool:
         entries = [entry for path in journals.glob("*/runs/*/*/journal.jsonl") for entry in parse_lines(path.read_bytes())[0]]
-        assert process.poll() is None, (corner.folder / "said.txt").read_text()
+        assert process.poll() is None, (workspace.folder / "said.txt").read_text()
         return any(isinstance(entry.event, ev.FaultInjected) for entry in entries)
 
     wait_for(injected, within=60, what="an injected fault")
     return process
 
 
-def assert_nothing_left(corner: Sandbox) -> None:
-    wait_for(lambda: not corner.alive(), within=60, what=corner.left)
-    assert not corner.data_folders()
+def assert_nothing_left(workspace: Sandbox) -> None:
+    wait_for(lambda: not workspace.alive(), within=60, what=workspace.left)
+    assert not workspace.data_folders()
 
 
-def test_a_cancelled_run_rolls_back_at_the_first_signal(corner: Sandbox) -> None:
+def test_a_cancelled_run_rolls_back_at_the_first_signal(workspace: Sandbox) -> None:
     """SIGINT is enough, because meshkit-chaos is the step's entry process. The second scenario file does not start."""
-    process = start_and_wait_for_fault(corner)
+    process = start_and_wait_for_fault(workspace)
     assert cancel_step(process) == ["SIGINT"]
     assert process.returncode == 2
-    assert run_always_step(corner, "ci recover") == 0
-    assert_nothing_left(corner)
-    (out,) = (corner.folder / "chaos-results").iterdir()
+    assert run_always_step(workspace, "ci recover") == 0
+    assert_nothing_left(workspace)
+    (out,) = (workspace.folder / "chaos-results").iterdir()
     results = read_results(out)
     assert [run.outcome for run in results.verdict.runs] == ["aborted"]
-    assert "Inconclusive" in (corner.folder / "summary-page.md").read_text()
+    assert "Inconclusive" in (workspace.folder / "summary-page.md").read_text()
 
 
-def test_hung_run_is_killed_and_rolled_back_by_next_step(corner: Sandbox) -> None:
+def test_hung_run_is_killed_and_rolled_back_by_next_step(workspace: Sandbox) -> None:
     """A stopped runner ignores SIGINT and SIGTERM. After SIGKILL of its tree, the step that always runs cleans up."""
-    process = start_and_wait_for_fault(corner)
+    process = start_and_wait_for_fault(workspace)
     stop_command(process.pid)
     assert cancel_step(process) == ["SIGINT", "SIGTERM", "SIGKILL"]
-    assert run_always_step(corner, "ci recover") == 2
-    assert_nothing_left(corner)
-    (out,) = (corner.folder / "chaos-results").iterdir()
+    assert run_always_step(workspace, "ci recover") == 2
+    assert_nothing_left(workspace)
+    (out,) = (workspace.folder / "chaos-results").iterdir()
     results = read_results(out)
     assert results.verdict.verdict != "pass"
     assert (out / "junit.xml").is_file()
-    assert "::error" in (corner.folder / "said.txt").read_text()
+    assert "::error" in (workspace.folder / "said.txt").read_text()

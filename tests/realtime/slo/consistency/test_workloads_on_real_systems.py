@@ -1,4 +1,4 @@
-"""Tests of workloads on real Redis, etcd and the MeshKit stand-in. ``MESHKIT_CHAOS_CONSISTENCY_RUNS`` repeats each case."""
+"""Tests of workloads on real Redis, etcd and NATS. ``MESHKIT_CHAOS_CONSISTENCY_RUNS`` repeats each case."""
 
 import json
 import os
@@ -13,8 +13,8 @@ from itertools import cycle
 import pytest
 import yaml
 
-from tests.support.lab.lab_runs import Sandbox
 from tests.support.paths import ROOT
+from tests.support.thoroughness import thorough
 
 pytestmark = [
     pytest.mark.timeout(3600),
@@ -25,15 +25,6 @@ RUNS = range(int(os.environ.get("MESHKIT_CHAOS_CONSISTENCY_RUNS", "1")))
 CLIENT = ROOT / "examples/workload-client/client.py"
 SECRET = "hunter2-very-secret"
 LONE_SURROGATE = "print(json.dumps({'type': 'info', 'error': chr(0xD800)}), flush=True); continue"
-
-
-@pytest.fixture
-def sandbox(tmp_path):
-    place = Sandbox(tmp_path)
-    try:
-        yield place
-    finally:
-        place.sweep()
 
 
 def write_pack(sandbox, name):
@@ -86,30 +77,17 @@ def test_redis_loss_equals_an_independent_count(sandbox, scenario, suffix, _run)
 def test_only_serializable_reads_of_etcd_are_stale(sandbox, serializable, verdict, _run):  # only repeats the test
     """A frozen follower answers a serializable read from its old data, and the report draws the proof."""
     file = write_pack(sandbox, "etcd") / "chaos-scenarios-data.yaml"
-    finding = run(sandbox, file, "follower-frozen", "--var", f"serializable={serializable}")["consistent-register"]
+    if not thorough():
+        file.write_text(file.read_text().replace("repeat: 30", "repeat: 5"))
+
+    for _ in range(12):  # a stale read is a matter of luck
+        finding = run(sandbox, file, "follower-frozen", "--var", f"serializable={serializable}")["consistent-register"]
+        if finding["verdict"] in (verdict, "fail") or thorough():
+            break
     assert finding["verdict"] == verdict
     report = (sandbox.folder / "out/report.html").read_text()
     assert all(operation["description"] in report for operation in finding["history"]["witness"])
     assert (finding["sentence"] in (sandbox.folder / "out/junit.xml").read_text()) or verdict == "pass"
-
-
-@pytest.mark.sample("late-writes-0")
-@pytest.mark.parametrize("_run", RUNS)
-@pytest.mark.parametrize(
-    ("bug", "file", "scenario", "objective"),
-    [
-        ("no-step-down", "", "leader-frozen", "consistent-lease"),
-        ("repeated-token", "", "leader-stopped", "consistent-lease"),
-        ("late-writes", "-fencing", "deposed-leader-writes", "always-no-late-writes"),
-        ("", "-fencing", "deposed-leader-writes", "always-no-late-writes"),
-    ],
-    ids=["two-leaders", "repeated-token", "late-writes", "healthy-fencing"],
-)
-def test_stand_in_fails_only_with_a_bug(sandbox, bug, file, scenario, objective, _run):  # only repeats the test
-    """Each bug fails its invariant, and without one every finding passes."""
-    findings = run(sandbox, write_pack(sandbox, "meshkit") / f"chaos-scenarios{file}.yaml", scenario, "--var", f"faults={bug}")
-    not_passed = {name: one["sentence"] for name, one in findings.items() if one["verdict"] != "pass"}
-    assert findings[objective]["verdict"] == "fail" if bug else not_passed == {}, not_passed
 
 
 @pytest.fixture

@@ -9,6 +9,7 @@ so those are not tested.
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -19,6 +20,7 @@ from types import MappingProxyType
 
 from meshkit_chaos.ci.pipelines.generator import PINS
 from tests.support.paths import ROOT
+from tests.support.preloaded.commands import program_path
 
 STANDINS = Path(__file__).parent / "standins"
 
@@ -139,7 +141,6 @@ class ActRepository:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=480,
             check=False,
         )
         return WorkflowResult.read(done.returncode, done.stdout)
@@ -149,6 +150,11 @@ class ActRepository:
         place = self.folder / "tmp"
         place.mkdir(exist_ok=True)
         return place
+
+
+def install_option() -> str:
+    """Return the option of ``pipelines init`` with which jobs get the tests' own ``meshkit-chaos``, without running pip."""
+    return f'--install=echo {shlex.quote(str(program_path().parent))} >> "$GITHUB_PATH"'
 
 
 def git(folder: Path, *words: str) -> str:

@@ -9,8 +9,8 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import sysconfig
+import venv
 import xml.etree.ElementTree as ET
 from dataclasses import dataclass, field
 from functools import reduce
@@ -262,7 +262,6 @@ def _run_command(command: list[str], work: Path, environment: dict[str, str], ra
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=300,
         check=False,
     )
     ran.said += done.stdout
@@ -290,7 +289,7 @@ def _copy_artifact(source: Path, target: Path) -> bool:
 
 def _create_virtualenv(place: Path) -> Path:
     """Create a virtual environment that sees the tests' own packages, so that installs do not download them again."""
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(place)], check=True, timeout=300)
+    venv.create(place, symlinks=True)
     site = next(place.glob("lib/python*/site-packages"))
     (site / "tests.pth").write_text(sysconfig.get_path("purelib") + "\n")
     return place / "bin"

@@ -1,15 +1,13 @@
 """A new repository with the simulated starter project and a bare origin, for tests that run whole pipelines."""
 
-import os
 import re
 import subprocess
-import sys
 from pathlib import Path
 
 from tests.support.ci.pipelines.act_runner import git
+from tests.support.preloaded.commands import program_path, search_path
 
-TOOL = Path(sys.executable).parent / "meshkit-chaos"
-INSTALL = f"{TOOL} --version"
+INSTALL = "meshkit-chaos --version"
 """An install command for jobs that already have the tool on their PATH."""
 CLUSTERS = "{version: 1, clusters: [{id: eu, environment: simulated-mesh.yaml}, {id: us, environment: simulated-mesh.yaml}]}"
 
@@ -20,7 +18,7 @@ class StarterRepository:
     def __init__(self, folder: Path) -> None:
         self.folder, self.work, self.origin = folder, folder / "work", folder / "origin.git"
         self.variables = {
-            "PATH": f"{TOOL.parent}{os.pathsep}{os.environ['PATH']}",
+            "PATH": search_path(),
             "HOME": str(folder),
             "MESHKIT_CHAOS_STATE": str(folder / "state"),
         }
@@ -31,7 +29,9 @@ class StarterRepository:
 
     def tool(self, *words: str) -> str:
         """Run a meshkit-chaos command that must succeed, and return its output."""
-        done = subprocess.run([TOOL, *words], cwd=self.work, env=self.variables, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            [program_path(), *words], cwd=self.work, env=self.variables, capture_output=True, text=True, check=False
+        )
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout + done.stderr
 

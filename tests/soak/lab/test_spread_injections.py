@@ -1,37 +1,32 @@
 """Tests on a real lease-based mesh: a fixed injection offset always passes, but spread offsets find the failure."""
 
-from collections.abc import Iterator
-from pathlib import Path
+import json
 from typing import Any
 
 import pytest
 
-from tests.support.lab.lab_runs import Sandbox, as_json
+from tests.support.lab.lab_runs import Sandbox
 from tests.support.lab.lease_mesh import WINDOW, write_lease_mesh
 
 pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.fixture
-def leased(tmp_path: Path) -> Iterator[Sandbox]:
-    """A sandbox with the YAML files of the lease mesh, which does not need etcd."""
-    place = Sandbox(tmp_path)
-    write_lease_mesh(tmp_path)
-    try:
-        yield place
-    finally:
-        place.sweep()
+def leased(sandbox: Sandbox) -> Sandbox:
+    """A sandbox with the YAML files of the lease mesh."""
+    write_lease_mesh(sandbox.folder)
+    return sandbox
 
 
-def run_leader_kills(corner: Sandbox, name: str, *options: str) -> tuple[int, dict[str, Any]]:
+def run_leader_kills(sandbox: Sandbox, name: str, *options: str) -> tuple[int, dict[str, Any]]:
     """Run the leader-kill scenario with ``options``, and return the exit code and the scenario's JSON result."""
-    out = str(corner.folder / name)
+    out = str(sandbox.folder / name)
     words = ("run", "leader-killed", "--seed", "1", "--out", out, "--format", "json", *options)
-    code, printed, stderr = corner.command(*words, within=200)
-    answer = as_json(printed)
-    assert isinstance(answer, dict), stderr
+    code, printed, stderr = sandbox.command(*words, within=200)
+    answer = json.loads(printed)
+    assert answer["scenarios"], stderr
     (scenario,) = answer["scenarios"]
-    assert not corner.left()
+    assert not sandbox.left()
     return code, scenario
 
 

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_pipeline_external_linters.py`` and the tests that build on it."""
+"""Runs actionlint, zizmor and the platforms' schemas on pipeline files."""
 
 import subprocess
 import sys

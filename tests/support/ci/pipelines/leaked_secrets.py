@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_publish_leaked_secrets.py`` and the tests that build on it."""
+"""Plants a leaked secret in a run's results, and searches files for it."""
 
 import json
 from pathlib import Path

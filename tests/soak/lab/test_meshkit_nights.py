@@ -146,7 +146,6 @@ def team(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Team]:
     assert not list(made.forge.temporary.glob("meshkit-chaos-*")), "something was left behind"
 
 
-@pytest.mark.punctual
 def test_failure_blocks_releases_until_it_is_fixed(team: Team) -> None:
     """Two failing nights create one ticket and block the release. The night after the fix closes it and passes the gate."""
     team.edit(SOURCE, '"MESH_FAULTS", ""', '"MESH_FAULTS", "drain-ignored"')

@@ -24,18 +24,18 @@ SCENARIO = """
 """
 
 
-def test_shrink_reduces_the_scenario_to_the_leader_kill(corner: Sandbox) -> None:
+def test_shrink_reduces_the_scenario_to_the_leader_kill(etcd_lab: Sandbox) -> None:
     """With a limit that no election can meet, only the kill remains of the four steps, and it still fails."""
-    environment, path = corner.folder / "etcd-lab.yaml", corner.folder / "chaos-scenarios.yaml"
+    environment, path = etcd_lab.folder / "lab.yaml", etcd_lab.folder / "chaos-scenarios.yaml"
     text = environment.read_text(encoding="utf-8")
     text = text.replace("election-timeout=200", "election-timeout=1000").replace("every: 500ms, timeout: 500ms", "every: 200ms")
     environment.write_text(text, encoding="utf-8")
     path.write_text(path.read_text(encoding="utf-8").rstrip() + SCENARIO, encoding="utf-8")
-    failed = corner.run("everything")
+    failed = etcd_lab.run("everything")
     assert failed.ended(within=60) == 1, failed.said()
-    out = corner.folder / "small"
+    out = etcd_lab.folder / "small"
     words = ("shrink", str(failed.folder), "--out", str(out), "--confirm", "4", "--runs", "40", "--format", "json")
-    code, stdout, stderr = corner.command(*words, within=540)
+    code, stdout, stderr = etcd_lab.command(*words, within=540)
     assert code in {0, 2}, stderr
     found = json.loads(stdout)
     assert re.findall(r"^  - fault: (\S+)", found["document"], re.MULTILINE) == ["kill"], found["document"]
@@ -44,4 +44,4 @@ def test_shrink_reduces_the_scenario_to_the_leader_kill(corner: Sandbox) -> None
     attempts = read_shrink_log(out)[1]
     assert len(attempts) == len(list((out / TRIES).iterdir())) == found["runs_made"]
     assert all(read_results(out / one.folder).verdict.environment == "clean" for one in attempts)
-    assert not corner.left()
+    assert not etcd_lab.left()

@@ -1,8 +1,6 @@
 """Tests each platform's generated recovery job against an attached environment."""
 
-import os
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +9,7 @@ import pytest
 from meshkit_chaos.ci.pipelines.generator import render_pipeline_files
 from tests.support.ci.pipelines.shipped_pipelines import PLAIN_SETTINGS, parse_pipeline_yaml, with_changes
 from tests.support.cli.file_mesh import FileMesh
+from tests.support.preloaded.commands import search_path
 
 SETTINGS = with_changes(PLAIN_SETTINGS, allow_commands=True)
 
@@ -31,7 +30,7 @@ def test_recovery_job_succeeds_with_and_without_leftovers(
 ) -> None:
     """The job succeeds on a machine with no state, and after a crashed run it restarts the member."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
-    monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
+    monkeypatch.setenv("PATH", search_path())
     mesh = FileMesh(tmp_path / "mesh")
     (mesh.folder / "chaos-project.yaml").write_text("version: 1\nenvironments: [env.yaml]\n")
     words = ["bash", "-c", render_recovery_script(platform)]

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_conformance.py`` and the tests that build on it."""
+"""The conformance checks, the parameters that faults need for them, and cases on the simulated mesh."""
 
 import asyncio
 from collections.abc import AsyncIterator, Coroutine

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_lab_start_during_fault.py`` and the tests that build on it."""
+"""A scenario that starts an etcd member during another fault, for each kind of environment."""
 
 import pytest
 

@@ -19,7 +19,7 @@ import pytest
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.dashboard.urls import run_page
 from meshkit_chaos.verdict.results import read_results
-from tests.support.ci.pipelines.act_runner import ActRepository, WorkflowResult
+from tests.support.ci.pipelines.act_runner import ActRepository, WorkflowResult, install_option
 from tests.support.ci.pipelines.shipped_pipelines import parse_pipeline_yaml
 from tests.support.notify.fake_github import FakeGitHub
 from tests.support.notify.fake_slack import FakeSlack
@@ -34,7 +34,6 @@ INIT_OPTIONS = (
     "--env=src/meshkit_chaos/starter/simulated-mesh.yaml",
     "--tag=smoke",
     "--shards=1",
-    "--install=python -m pip install --no-build-isolation --no-deps --editable .",
     "--routes=chaos-notify.yaml",
     "--pages",
     "--force",
@@ -125,7 +124,7 @@ def nights(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Notifyin
     with serve_in_thread(github) as issues, serve_in_thread(slack) as chat:
         routes = ROUTES.replace("SLACK/", f"{chat}/").replace("OCCASIONS", OCCASIONS)
         (forge.repository / "chaos-notify.yaml").write_text(routes)
-        assert run(["pipelines", "init", "github", *INIT_OPTIONS]) == 0
+        assert run(["pipelines", "init", "github", *INIT_OPTIONS, install_option()]) == 0
         forge.environment |= {"GITHUB_API_URL": issues, "GITHUB_REPOSITORY": "acme/mesh"}
         yield NotifyingRepository(forge, github, slack)
 

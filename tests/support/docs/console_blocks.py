@@ -1,15 +1,15 @@
-"""Builders, fixtures and sample values for ``test_docs_run.py`` and the tests that build on it."""
+"""Runs the ``console`` blocks of the manual's pages, and compares their output with the page."""
 
 import os
 import re
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.support.docs.documentation import DOCS, Block, Page, list_doc_pages
+from tests.support.preloaded.commands import search_path
 
 PROJECT_PAGES = [Page(DOCS / "start" / name) for name in ("own-system.md", "nightly.md", "gate.md")]
 """The pages that build one project together, in their order."""
@@ -81,7 +81,7 @@ def run_in_one_shell(commands: list[str], folder: Path, *, timeout: int = 300) -
     script = "".join(f"{command}\nstatus=$?; echo; echo '{OUTPUT_SEPARATOR}'; (exit $status)\n" for command in commands)
     environment = {
         **os.environ,
-        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+        "PATH": search_path(),
         "MESHKIT_CHAOS_STATE": str(folder / "chaos-state"),
         "LC_ALL": "C",
         "PYTHONIOENCODING": "utf-8",
