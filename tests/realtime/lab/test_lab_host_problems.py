@@ -107,7 +107,7 @@ def test_port_in_use_fails_the_deployment(etcd_lab: Sandbox) -> None:
     """If a member cannot listen and exits, the other members are stopped too and its error output is shown."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        environment = etcd_lab.folder / "etcd_lab.yaml"
+        environment = etcd_lab.folder / "lab.yaml"
         text = environment.read_text()
         old = "--listen-client-urls=http://${member.host}:${member.port.client}"
         environment.write_text(text.replace(old, f"--listen-client-urls=http://127.0.0.1:{port}"))

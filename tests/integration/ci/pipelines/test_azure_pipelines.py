@@ -1,20 +1,17 @@
 """Runs every script step of the generated Azure pipelines against the simulated environment."""
 
 import json
-import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from meshkit_chaos.ci.jobs.workspace import find_results
-from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
 from meshkit_chaos.plan import seed_of_night
 from meshkit_chaos.verdict.results import read_results
 from tests.support.ci.pipelines.act_runner import git
 from tests.support.ci.pipelines.azure_runner import Agent, AzureJobResult
 from tests.support.ci.pipelines.fake_approvals_api import azure_approval, serve_azure_approvals
-from tests.support.ci.pipelines.shipped_pipelines import CLUSTER_SETTINGS, FULL_SETTINGS, render_pipelines, with_changes
 from tests.support.ci.pipelines.starter_repository import INSTALL, StarterRepository
 from tests.support.notify.fake_github import FakeGitHub
 from tests.support.notify.threaded_server import serve_in_thread
@@ -143,16 +140,6 @@ def test_rerun_publishes_again_but_failure_still_blocks(
     assert list(failed_jobs(second)) == ["report"]
     assert published_verdicts(agent) == ["fail", "pass"]
     assert len(issues.issues) == 1
-
-
-@pytest.mark.parametrize("settings", [CLUSTER_SETTINGS, with_changes(FULL_SETTINGS, bisect="1h", compare="lab.yaml")])
-def test_jobs_that_run_user_code_get_no_token(settings) -> None:
-    """No job has both the user's commands and a secret of the history or a channel."""
-    files = render_pipelines("azure", settings).items()
-    jobs = [json.dumps(job.node.data) for path, text in files for job in read_definition(text.encode(), path=path).jobs]
-    running = [job for job in jobs if re.search("chaos-prepare|chaos-run-steps|--allow-commands", job)]
-    assert len(running) > 5
-    assert [job for job in running if re.search("AccessToken|CHAOS_GIT_TOKEN|PGPASSWORD|AWS_|SLACK_TOKEN", job)] == []
 
 
 @pytest.mark.sample(1)

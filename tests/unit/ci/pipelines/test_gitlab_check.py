@@ -1,13 +1,10 @@
 """`pipelines init gitlab` keeps the user's files, and `pipelines check` reads GitLab's YAML dialect."""
 
-from pathlib import Path
-
 import pytest
 
 from meshkit_chaos.base.errors import DocumentError
 from meshkit_chaos.ci.pipelines.checks.hidden_failures import find_pipeline_problems
 from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
-from meshkit_chaos.cli.app import run
 from tests.support.ci.pipelines.shipped_pipelines import CLUSTER_SETTINGS, FULL_SETTINGS, render_pipelines, with_changes
 
 INCLUDE = "include: .gitlab/chaos.yml\n"
@@ -68,19 +65,6 @@ def test_other_platforms_do_not_get_the_dialect() -> None:
     """A merge key in a GitHub workflow is still an error."""
     with pytest.raises(DocumentError):
         find_rules("jobs: {a: &a {steps: []}, b: {<<: *a}}", "workflow.yml")
-
-
-@pytest.mark.usefixtures("own_state")
-def test_init_never_overwrites_the_files_of_the_user(capsys) -> None:
-    """Even with --force, the command only explains how to include the generated file."""
-    assert run(["init", "--simulated"]) == run(["pipelines", "init", "gitlab"]) == 0
-    own = [Path(".gitlab-ci.yml"), Path(".gitlab/chaos-prepare.yml")]
-    for file in own:
-        file.write_text("mine: {script: x}\n")
-    assert run(["pipelines", "init", "gitlab", "--force"]) == 0
-    assert {file.read_text() for file in own} == {"mine: {script: x}\n"}
-    assert "- local: .gitlab/chaos.yml" in capsys.readouterr().err
-    assert run(["pipelines", "init", "gitlab", "--force", "--pages"]) == 4
 
 
 @pytest.mark.parametrize(

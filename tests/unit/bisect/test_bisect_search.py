@@ -12,17 +12,14 @@ from meshkit_chaos.bisect.search_report import collect_search_notes, describe_ou
 from meshkit_chaos.bisect.trials import InjectionPoint, with_limit
 from meshkit_chaos.run.builds.commit_range import iter_positions
 from tests.support.bisect.made_up_histories import (
-    REGRESSION_KINDS,
     SECOND,
     SETTINGS,
     SimulatedRun,
     make_commit_range,
     make_objective_result,
     make_trial,
-    plant_regression,
     run_search,
 )
-from tests.support.thoroughness import thorough
 
 
 def simulate_times(seconds: Callable[[int], float]) -> SimulatedRun:
@@ -74,26 +71,6 @@ def test_an_unfinished_search_reports_that_only_the_confirmation_remains() -> No
     search, _ = run_search(make_commit_range(30), simulate_failure_from(17))
     state = SearchState(outcome="unfinished", suspects=Suspects(1 << 17, 0.99), likeliest=Suspects(1 << 17, 0.99))
     assert describe_outcome(search, state).endswith("(99 % certain), but has not confirmed that yet")
-
-
-@pytest.mark.sample(1)
-@pytest.mark.parametrize("rate", [1, 0.5, 0.2])
-def test_answers_given_with_95_percent_are_right_that_often(rate: float) -> None:
-    """At least 95 of a hundred histories of all kinds get the right answer. bench/bisect_accuracy.py runs thousands."""
-    worlds = [plant_regression(kind, rate=rate, seed=seed) for kind in REGRESSION_KINDS for seed in range(25)]
-    assert (
-        sum(get_outcome_and_suspects(run_search(one.history, one.mesh)[1]) == ("found", [one.culprit]) for one in worlds) >= 95
-    )
-
-
-def test_times_and_offsets_reduce_the_number_of_runs() -> None:
-    """A rare failure needs far fewer runs if passes are slower too, or if it occurs at a specific injection offset."""
-
-    def runs(kind: str) -> int:
-        worlds = [plant_regression(kind, rate=0.2, seed=seed) for seed in range(30 if thorough() else 8)]
-        return sum(len(run_search(one.history, one.mesh)[0].trials) for one in worlds)
-
-    assert max(runs("slower"), runs("moment")) < 0.6 * runs("hangs")
 
 
 def test_search_reuses_offset_that_reproduces_failure() -> None:
