@@ -33,12 +33,19 @@ def test_a_rebuild_does_not_clear_a_failure_of_the_tested_binaries(team):
     assert len(json.loads(Path("chaos-gate/chaos-gate-log.jsonl").read_text())["body"]["accepted"]) == 1
 
 
-def test_gate_names_a_run_that_built_the_binaries_of_all_environments(team, monkeypatch):
-    """A later run of one environment has only some of them."""
+def write_passing_mesh(team):
+    """Write a system that is built from source, with a limit that it meets on a loaded machine too."""
     shutil.copytree(ROOT / "tests/support/bisect/tiny_mesh", ".", dirs_exist_ok=True)
-    shutil.copy("mesh.yaml", "other.yaml")
     for header in ("election.h", "retries.h", "version.h"):
         Path(header).write_text("#define SILENCE_MS 300\n#define RETRY_PERCENT 0\n#define RETRY_MS 0\n#define VERSION 0\n")
+    team.edit("chaos-scenarios.yaml", "hold: 1500ms", "hold: 4s")
+    team.edit("chaos-scenarios.yaml", "within: 900ms", "within: 3s")
+
+
+def test_gate_names_a_run_that_built_the_binaries_of_all_environments(team, monkeypatch):
+    """A later run of one environment has only some of them."""
+    write_passing_mesh(team)
+    shutil.copy("mesh.yaml", "other.yaml")
     team.add_settings("environments: [mesh.yaml, other.yaml]")
     team.push()
     for number, options in enumerate(((), ("--env=other.yaml",)), 1):
@@ -52,10 +59,7 @@ def test_the_release_finds_the_binaries_of_a_given_build(team, monkeypatch):
 
     An announced run of the commit closes the gate for those bytes, until a rebuild has passed.
     """
-    shutil.copytree(ROOT / "tests/support/bisect/tiny_mesh", ".", dirs_exist_ok=True)
-    defines = "#define SILENCE_MS 300\n#define RETRY_PERCENT 0\n#define RETRY_MS 0\n#define VERSION 0\n"
-    for header in ("election.h", "retries.h", "version.h"):
-        Path(header).write_text(defines)
+    write_passing_mesh(team)
     team.edit("mesh.yaml", "[cc, ", '[cc, "-Wl,--build-id=uuid", ')
     Path("more.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("- id: ", "- id: more-"))
     Path("chaos-gate.yaml").write_text('{version: 1, match: digest, requirements: [{id: all, scenarios: ["*"]}]}')

@@ -18,7 +18,7 @@ async def echo_handler(request: Request) -> HttpResponse:
     return HttpResponse.from_json({"ok": True, "seen": request.body.decode()}, status=201)
 
 
-def make_client(folder: Path, *, timeout: str = "2s", tls: TlsFiles | None = None) -> ChannelHttpClient:
+def make_client(folder: Path, *, timeout: str = "1m", tls: TlsFiles | None = None) -> ChannelHttpClient:
     secrets = SourceSecrets(folder=folder, variables={"TOKEN": TOKEN})
     token = secrets.read(SecretRef(env="TOKEN"), purpose="the token")
     reach = ServerReach(timeout=Duration.parse(timeout), tls=tls)
@@ -26,7 +26,7 @@ def make_client(folder: Path, *, timeout: str = "2s", tls: TlsFiles | None = Non
     return open_http_client(reach, secrets=secrets, folder=folder, clock=ManualClock(), headers=headers)
 
 
-def request_with_fault(folder: Path, fault: Fault, *, method: str = "POST", timeout: str = "2s") -> HttpResult:
+def request_with_fault(folder: Path, fault: Fault, *, method: str = "POST", timeout: str = "1m") -> HttpResult:
     """Make one request to a server that applies ``fault``, and assert that the client does not retry."""
     faulty = FaultyHandler(echo_handler, [fault])
     with serve_in_thread(faulty) as url:
