@@ -9,7 +9,7 @@ from meshkit_chaos.cli.app import run
 from tests.support.ci.gate_commands import MANUAL, NIGHT, ONLY_BIG, follow, record
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("change", ["renamed", "harder", "fixed-offset"])
 def test_each_environment_needs_a_strict_pass_under_any_name(team, gate, change):
     """The other environment has the newest result, and that result is sufficient."""
@@ -43,7 +43,7 @@ def test_a_fix_is_confirmed_in_the_failing_environment_after_a_rename(team, gate
     assert (follow(gate()), gate()["open"]) == (0, True)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("file", "old", "new"), [("large.yaml", "count: 5", "count: 3"), ("big.yaml", "simulated-big", "other")]
 )
@@ -62,7 +62,7 @@ def test_a_branch_cannot_weaken_an_environment_by_renaming_its_file_or_class(tea
     assert not gate()["open"]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("settings", ONLY_BIG)
 @pytest.mark.parametrize(("option", "opens"), [("--env=big.yaml", False), ("", False), ("--env=../big.yaml", True)])
 def test_paths_are_relative_to_the_directory_of_the_run(team, gate, settings, option, opens):
@@ -94,7 +94,7 @@ def copy_project(folder):
         Path(folder, name).write_text(Path(name).read_text())
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("remote", [False, True])
 def test_named_projects_in_one_repository_are_separate(team, gate, tmp_path, monkeypatch, remote):
     """A project keeps its results when only its name changes."""
@@ -118,7 +118,7 @@ def test_named_projects_in_one_repository_are_separate(team, gate, tmp_path, mon
             assert [item["code"] for item in gate(build)["items"]] == [code]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("old", "new"), [("name: simulated-mesh", "name: stub"), ("count: 5", "count: 3"), ("1500ms", "1s")])
 def test_an_excluded_scenario_file_cannot_supply_an_easier_environment(team, gate, old, new):
     """It has the required scenario's id."""

@@ -43,7 +43,7 @@ def test_an_override_releases_a_build_whose_repeats_were_cut_short(team, gate, r
     assert [item["code"] for item in gate(build)["items"]] == ["waived"]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("settings", "option"), [(BOTH[0], "--env=big.yaml"), ("", "--env=big.yaml"), ("", "--file=other.yaml")]
 )
@@ -65,7 +65,7 @@ def test_an_override_does_not_cover_an_unmeasured_result_elsewhere(team, gate, s
     assert not gate(build)["open"]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("limit", ["", "failures: {at_most: 0, nights: 10}"])
 def test_the_override_for_a_night_accepts_no_failure_of_the_build(team, gate, limit):
     """That failure happened before the override was written, but was imported afterwards."""

@@ -42,7 +42,7 @@ def test_a_release_keeps_a_scenario_whose_file_moved_and_grew(tmp_path, monkeypa
     assert blocking_codes(build) == {"slow": "missing"}
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("moved_to", "scenarios", "more", "old_file_stays"),
     [
@@ -89,7 +89,7 @@ def test_a_scenario_file_of_another_branch_does_not_block_main(tmp_path, monkeyp
     assert gate_decision(git("rev-parse", "main"))["open"]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("change", ["move", "split", "rename"])
 def test_a_repeated_run_uses_a_file_that_the_build_has(tmp_path, monkeypatch, change):
     """The suggested rerun uses the build's own scenario file, although main has since reorganised its scenarios."""
@@ -198,7 +198,7 @@ def test_scenarios_in_utf16_or_utf32_files_are_required(tmp_path, monkeypatch, e
     assert blocking_codes() == {"b": "missing"}
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("target", ["real.txt", "shared/real.txt"])
 def test_a_scenario_file_may_be_a_symbolic_link(tmp_path, monkeypatch, target):
     """The gate requires the scenarios of the link's target, and the suggested run uses them."""

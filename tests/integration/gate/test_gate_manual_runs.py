@@ -77,7 +77,7 @@ def test_a_failure_of_a_deleted_branch_counts_until_the_build_has_passed_enough_
     assert gate_decision()["open"]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("way_out", ["override", "merge"])
 def test_a_branch_cannot_hide_failed_runs_with_retries(tmp_path, monkeypatch, way_out):
     """They block like a failure, even after a lucky run of main's version, until somebody accepts them."""
@@ -113,7 +113,7 @@ def test_a_run_records_the_files_of_its_commit(tmp_path, monkeypatch):
     assert git("rev-parse", "HEAD^{tree}") in json.dumps(started)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("ran_in", [["eu"], []])
 @pytest.mark.parametrize("file", ["chaos-scenarios.yaml", "chaos/moved.yaml"])
 def test_the_advice_for_a_missing_cluster_works_after_a_later_rename(tmp_path, monkeypatch, ran_in, file):

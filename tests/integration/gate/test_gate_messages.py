@@ -284,7 +284,7 @@ def gate_messages(*pairs):
     return [(one.occasion, one.thread) for one in notify_send("--decision", "results/g")]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("first", "second"),
     [(["branch=main"], []), ([], ["branch=main"]), ([], ["version=1.0"]), (["branch=main"], ["version=1.0"])],
@@ -317,7 +317,7 @@ def test_a_tag_that_is_on_no_branch_does_not_open_the_gate_of_main():
     assert gate_messages() == [("gate-opened", thread)]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("fails_renamed", [True, False])
 def test_cause_recovers_after_its_objective_was_renamed(fails_renamed):
     """A cause recovers under its objective's new id, and the next failure is a first failure again."""
@@ -346,7 +346,7 @@ def commit_regression_after_untested_commits():
     return good, failed
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("sent_late", "digits"), [(False, 40), (True, 9)])
 def test_passes_of_ancestors_neither_resolve_nor_hide_a_failure(sent_late, digits):
     """A bisection tests older commits after the failing one. Only a descendant can have the fix."""

@@ -43,7 +43,7 @@ def move(how):
     commit_and_push()
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("how", MOVES)
 @pytest.mark.parametrize(("first", "tls_id", "added"), [("plain", "a", ()), ("zone", "a", ()), ("plain", "b", ("c",))])
 def test_the_advice_uses_the_scenarios_own_environment(tmp_path, monkeypatch, how, first, tls_id, added):

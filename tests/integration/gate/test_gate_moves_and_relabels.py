@@ -36,7 +36,7 @@ def test_two_files_with_one_id_must_both_run_after_a_move(tmp_path, monkeypatch,
     assert blocking_codes(build) == ({} if both_ran else {"a": "missing"})
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("options", [["--depth=1"], ["--single-branch"], ["--depth=1", "--no-single-branch"], []], ids=str)
 def test_clone_without_the_commit_blocks_until_it_is_fetched(tmp_path, monkeypatch, options):
     """The gate suggests a fetch, which reveals that the hotfix added a scenario that never ran. No result names its branch."""

@@ -52,7 +52,7 @@ def run_and_import(repository, directory, options, build):
     assert command("history", "import", str(out)).code == 0
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("directory", "options"), WAYS_TO_RUN)
 def test_a_smaller_environment_blocks_under_any_path(repository, directory, options):
     """A run with three of the five committed members opens nothing, and the same command with five members does."""

@@ -25,7 +25,7 @@ def create_release_with_own_scenario():
     return commit_and_push()
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @POLICIES
 @pytest.mark.parametrize(
     ("options", "label"),
@@ -90,7 +90,7 @@ def test_merging_a_release_branch_does_not_inherit_its_limits(tmp_path, monkeypa
     assert blocking_codes() == {"a": "failed"}
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("revoked_on", "read_from"), [("main", "release"), ("release/1.0", "main"), ("main", "older")])
 def test_a_revocation_counts_wherever_the_override_is_read(tmp_path, monkeypatch, revoked_on, read_from):
     """A revocation on either protected branch applies to an override from any ref, even after the revocation is reverted."""

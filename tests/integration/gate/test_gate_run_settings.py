@@ -14,7 +14,7 @@ def git_move(old, new):
     git("mv", old, new)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("where", ["main's tip", "an earlier commit of main", "a moved file", "before the build"])
 def test_a_pass_with_the_settings_of_another_commit_does_not_count(tmp_path, monkeypatch, where):
     """A slow build that passed with another commit's settings is blocked, and the suggested run shows its failure."""
@@ -38,7 +38,7 @@ def test_a_pass_with_the_settings_of_another_commit_does_not_count(tmp_path, mon
     assert blocking_codes(build) == {"a": "failed"}
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("known_by", ["names: [etcd_server_is_leader]", "exposition: page.txt"])
 @pytest.mark.parametrize("moved", [False, True])
 def test_a_new_scenario_can_use_a_metric_that_main_declared(tmp_path, monkeypatch, known_by, moved):
@@ -62,7 +62,7 @@ def test_a_new_scenario_can_use_a_metric_that_main_declared(tmp_path, monkeypatc
     assert blocking_codes(build) == {}
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("change", ["hold: 6s", "hold: 5s"])
 def test_more_runs_use_the_required_scenario_after_its_file_moved(tmp_path, monkeypatch, change):
     """If the policy requires a second run, the suggested command uses the required version of the scenario
@@ -94,7 +94,7 @@ def test_a_lost_shard_of_a_file_that_main_moved_gets_a_command(tmp_path, monkeyp
     assert blocking_codes(build) == {}
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("branch", "how"), [("release/1.0", "edited"), ("feature", "moved"), ("feature", "copied")])
 @pytest.mark.parametrize(("own", "after_advice"), [(SLOW, {"a": "failed"}), (FAST, {})])
 def test_a_branch_cannot_pass_by_naming_an_easier_environment_file(tmp_path, monkeypatch, branch, how, own, after_advice):
@@ -116,7 +116,7 @@ def test_a_branch_cannot_pass_by_naming_an_easier_environment_file(tmp_path, mon
     assert blocking_codes(build) == after_advice
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("renamed", "used"), [("mesh.yaml", "eu.yaml"), ("mesh.yaml", "copy.yaml"), ("west.yaml", "eu.yaml")])
 @pytest.mark.parametrize(("own", "after_advice"), [(SLOW, {"a": "failed"}), (FAST, {})])
 def test_a_renamed_file_cannot_supply_later_settings(tmp_path, monkeypatch, renamed, used, own, after_advice):

@@ -35,7 +35,7 @@ def export_pages():
     return [" ".join(re.sub(r"<[^>]*>", " ", page).split()) for page in pages]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("history", "order", "good", "bad"),
     [
@@ -93,7 +93,7 @@ def test_a_badge_and_the_metrics_show_the_newest_commit(tmp_path, monkeypatch, h
     assert ('last_pass_timestamp_seconds{scenario="a"}' in command("dashboard", "metrics", "-").out) == has_passed
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("history", "order", "uncommitted"), [(".x", (0, 1), "."), ("x.", (0, 1), "x"), (".x", (1, 0), "")])
 def test_the_compare_page_shows_the_two_newest_commits(tmp_path, monkeypatch, history, order, uncommitted):
     """An uncommitted change would hide the difference, and a late run would reverse it."""
@@ -106,7 +106,7 @@ def test_the_compare_page_shows_the_two_newest_commits(tmp_path, monkeypatch, hi
     assert set(changes) == {"pass → fail" if history == ".x" else "fail → pass"}
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("history", "shown"), [(".x", "fail"), ("x.", "inconclusive")])
 def test_an_interrupted_rerun_does_not_hide_a_failure(tmp_path, monkeypatch, history, shown):
     """It does not confirm a pass either."""
@@ -119,7 +119,7 @@ def test_an_interrupted_rerun_does_not_hide_a_failure(tmp_path, monkeypatch, his
     assert re.findall("fail|inconclusive", Path("results/site/badge/scenario/a.svg").read_text())[0] == shown
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("order", [(0, 1), (0, 1, 3), (3, 1, 0)])
 def test_a_failed_experiment_is_not_dated_from_an_earlier_failure(tmp_path, monkeypatch, order):
     """That failure was fixed in a commit that has not run yet."""

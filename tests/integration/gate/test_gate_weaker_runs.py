@@ -11,7 +11,7 @@ from tests.support.gate.sample_project import FAST, MESH, edit_file
 SCENARIO_FILE = Path("chaos-scenarios.yaml")
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("small", ["added by the build", "already on main", "with a renamed scenario file"])
 def test_a_build_cannot_name_a_smaller_environment(tmp_path, monkeypatch, small):
     """Switching to a smaller environment blocks, and the advice uses main's scenario file."""

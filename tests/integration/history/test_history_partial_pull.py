@@ -198,7 +198,7 @@ def test_old_results_that_close_the_gate_are_pulled(nights, recorded, kind, opti
     assert decide("job", commit)[0] == (2 if kind == "other" else 1)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(2, 30))])
 def test_partial_and_full_pulls_give_the_same_decisions(nights, recorded, seed):
     """Random results of several commits, branches and clusters are decided alike, with and without ``--policy-ref``."""

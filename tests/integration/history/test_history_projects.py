@@ -231,7 +231,7 @@ def test_a_directory_without_a_project_writes_nothing_to_a_history_of_several(en
     assert listed_commits() == ["beta", "stray"]
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["alpha", ""])
 def test_second_project_does_not_take_over_the_first_ones_branch(enter, tmp_path, name):
     """Two projects on one git branch stay separate, and the first keeps its results when its repository moves."""

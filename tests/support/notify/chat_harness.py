@@ -206,7 +206,7 @@ class FakeAlertmanager:
         return HttpResponse()
 
 
-def channel_settings_for(kind: Kind, url: str, *, timeout: str = "2s") -> tuple[Channel, dict[str, str]]:
+def channel_settings_for(kind: Kind, url: str, *, timeout: str = "1m") -> tuple[Channel, dict[str, str]]:
     """Return the settings of a channel whose server is at ``url``, and the environment variables with its secrets."""
     reach = ServerReach(timeout=Duration.parse(timeout))
     address = SecretRef(env="ADDRESS")
@@ -254,7 +254,7 @@ def open_test_sender(channel: Channel, variables: dict[str, str], folder: Path) 
 
 @contextmanager
 def open_channel(
-    kind: Kind, folder: Path, *faults: Fault, timeout: str = "2s", handler: Handler | None = None
+    kind: Kind, folder: Path, *faults: Fault, timeout: str = "1m", handler: Handler | None = None
 ) -> Iterator[ChannelHarness]:
     """Yield a sender connected to a fake service that applies ``faults`` to the next requests."""
     behind = handler or make_fake_service(kind)

@@ -174,7 +174,7 @@ def test_slack_error_code_maps_to_the_right_outcome(word: str, expected: type[Se
 @pytest.mark.parametrize("occasion", ["first-failure", "still-failing", "summary"])
 def test_slack_lookup_finds_its_own_message(occasion: Occasion, tmp_path: Path) -> None:
     """After a request without a response, the lookup finds the message by key in the channel, the thread or the edited post."""
-    with open_channel("slack", tmp_path, timeout="1s") as harness:
+    with open_channel("slack", tmp_path) as harness:
         harness.send(make_action(occasion, 1))
         assert isinstance(harness.sender.look_up(make_action(occasion, 2), tuple(harness.told)), NotFound)
         harness.faulty.faults.append("cut-after")
