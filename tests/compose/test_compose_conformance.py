@@ -1,8 +1,7 @@
-"""Conformance checks on real containers. ``MESHKIT_CHAOS_COMPOSE=all`` runs every check for every fault."""
+"""Conformance checks on real containers. ``make nightly`` runs every check for every fault."""
 
 import asyncio
 import contextlib
-import os
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
@@ -11,11 +10,19 @@ import pytest
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.faults import CATALOGUE
-from tests.support.environments.compose.small_compose_project import COMPOSE, TWO_MEMBER_MESH, background_traffic, deployed
+from tests.support.environments.compose.compose_fixtures import on_both_engines
+from tests.support.environments.compose.private_docker_engine import PrivateEngine
+from tests.support.environments.compose.private_podman import PrivatePodman
+from tests.support.environments.compose.small_compose_project import (
+    COMPOSE,
+    TWO_MEMBER_MESH,
+    background_traffic,
+    deployed,
+)
+from tests.support.thoroughness import thorough
 
 pytestmark = [pytest.mark.usefixtures("engine"), pytest.mark.timeout(1800)]
 
-ALL = os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all"
 BUSY = COMPOSE.replace("sleep 9999 & wait", "while :; do seq 20000 >/dev/null; sleep 0.1; done")
 PARAMETERS = {
     "cpu-pressure": {"share": "1%"},
@@ -36,7 +43,7 @@ async def run_conformance_checks(folder: Path, faults: Iterable[str | None], *, 
         )
         for fault in faults:
             case = replace(shared, fault=CATALOGUE[fault], parameters=PARAMETERS.get(fault, {})) if fault else shared
-            checks = [check for check in kit.checks(case) if ALL or not fault or check.name == "it is seen to bite"]
+            checks = [check for check in kit.checks(case) if thorough() or not fault or check.name == "it is seen to bite"]
             assert checks
             for check in sorted(checks, key=lambda check: "teardown" in check.name):
                 await check.work(case)
@@ -49,10 +56,10 @@ def test_containers_pass_environment_conformance_checks(tmp_path: Path) -> None:
     asyncio.run(run_conformance_checks(tmp_path, [None]))
 
 
-@pytest.mark.sample(1)
-def test_faults_pass_conformance_checks_on_containers(tmp_path: Path) -> None:
+@on_both_engines
+def test_faults_pass_conformance_checks_on_containers(tmp_path: Path, engine: PrivateEngine) -> None:
     """This covers the faults that need no netem. Network faults go first, since a restart ends the background traffic."""
-    links = ("partition", "packet-loss", "bandwidth", "dns-failure", "udp-blocked", "port-blocked")
-    asyncio.run(
-        run_conformance_checks(tmp_path, [*links, "cpu-pressure", "pause", "kill", "stop", "restart", "rolling-restart"])
-    )
+    is_docker = not isinstance(engine, PrivatePodman)
+    docker_only = ["partition", "packet-loss", "bandwidth", "dns-failure", "udp-blocked", "port-blocked", "cpu-pressure"]
+    faults = [*docker_only * is_docker, "pause", "kill", "stop", "restart", "rolling-restart"]
+    asyncio.run(run_conformance_checks(tmp_path, faults, links=is_docker))

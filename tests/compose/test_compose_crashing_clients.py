@@ -3,18 +3,19 @@
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.environments.compose.compose_crashes_setup import kill_together, wait_for_event
-from tests.support.environments.compose.compose_rollback_setup import IDLE
+from tests.support.environments.compose.compose_runs import ForkingSandbox, kill_together, wait_for_event
 from tests.support.environments.compose.private_docker_engine import PrivateEngine, run_checked
 from tests.support.environments.compose.small_compose_project import (
+    IDLE,
     MESH,
     STAGING,
     mesh_of,
     running_project,
     shell_service,
+    write_project,
     write_scenario,
 )
-from tests.support.lab.lab_runs import Sandbox, wait_for
+from tests.support.environments.polling import eventually
 
 pytestmark = pytest.mark.usefixtures("engine")
 
@@ -28,10 +29,16 @@ STUCK_CLIENT = f"services: {{a: {IDLE}, client: {shell_service(NEVER_RECONNECTS,
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("mesh", "code"), [(STAGING, 3), (MESH, 1)], ids=["running", "own"])
-def test_a_client_at_the_servers_address_is_left_alone(corner: Sandbox, mesh: str, code: int) -> None:
+def test_a_client_at_the_servers_address_is_left_alone(corner: ForkingSandbox, mesh: str, code: int) -> None:
     """A restart would hide that the client never reconnects. Its answers at the old address are no recovery of the server."""
     with running_project(corner.folder, mesh_of("[a]", mesh), STUCK_CLIENT):
-        write_scenario(corner.folder, KILL, "{recover: served, within: 6s, settle: 1s}", more=SERVED % "client:8080/ok")
+        write_scenario(
+            corner.folder,
+            KILL,
+            "{recover: served, within: 6s, settle: 1s}",
+            more=SERVED % "client:8080/ok",
+            rollback="within: 8s",
+        )
         assert ("if Docker restarts client " in corner.command("plan")[2]) == (mesh == STAGING)
         run = corner.run("trial")
         assert run.ended(within=180) == code, run.said()
@@ -39,14 +46,14 @@ def test_a_client_at_the_servers_address_is_left_alone(corner: Sandbox, mesh: st
         assert (changes.count(("answers", "bad")), dict(changes)["served"]) == (1, "bad"), run.said()
         assert "client had taken its address" in " ".join(run.said().split())
         if mesh == STAGING:
-            wait_for(lambda: not corner.alive(), within=180, what="the watchdog gives up")
+            corner.wait_for_watchdog(attempts=1)
             assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("policy", "code"), [("always", 1), ("'no'", 1), ("unless-stopped", 0), ("on-failure", 3)])
 def test_a_sidecar_that_exits_without_its_member_is_started(
-    corner: Sandbox, engine: PrivateEngine, policy: str, code: int
+    corner: ForkingSandbox, engine: PrivateEngine, policy: str, code: int
 ) -> None:
     """Docker cannot restart it while the member is down. A completed job in the same namespace does not run again."""
     script = f"httpd -p 81 -h /etc; while nc -w 1 127.0.0.1 8080 </dev/null; do sleep 0.2; done; exit {code}"
@@ -72,7 +79,7 @@ def test_a_sidecar_that_exits_without_its_member_is_started(
     ],
     ids=["member", "exit-code-0", "worker", "worker-recovers"],
 )
-def test_a_crash_loop_after_the_run_is_dirty(corner: Sandbox, member: str, worker: str, looping: str) -> None:
+def test_a_crash_loop_after_the_run_is_dirty(corner: ForkingSandbox, member: str, worker: str, looping: str) -> None:
     """A stale lock makes every later start crash. New containers repair that."""
     a, other = (
         shell_service(script, "restart: always", f"networks: {{default: {{ipv4_address: 10.99.0.{number}}}}}")
@@ -87,14 +94,14 @@ def test_a_crash_loop_after_the_run_is_dirty(corner: Sandbox, member: str, worke
             assert f"{looping} keeps crashing" in " ".join(run.said().split())
             run_checked(*compose, "up", "--detach", "--force-recreate", "--timeout=0")
             assert corner.command("recover", "mesh", "--wait=2m", within=200)[0] == 0
-            wait_for(lambda: not corner.alive(), within=120, what="the watchdog exits")
+            corner.wait_for_watchdog()
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("crash", "code"), [("exit 1", 3), ("exit 0", 3), ("rm /sick; exit 1", 0)])
-@pytest.mark.parametrize("journal", ["kept", "lost"])
+@pytest.mark.parametrize("journal", ["lost", "kept"])
 def test_recover_finds_a_crash_loop_that_no_runner_saw(
-    corner: Sandbox, engine: PrivateEngine, crash: str, code: int, journal: str
+    corner: ForkingSandbox, engine: PrivateEngine, crash: str, code: int, journal: str
 ) -> None:
     """The member is up for ten seconds at a time. A single crash is no loop."""
     member = shell_service(f"until test -e /sick; do sleep 1; done; sleep 10; {crash}", "restart: always")
@@ -107,15 +114,21 @@ def test_recover_finds_a_crash_loop_that_no_runner_saw(
         if journal == "lost":
             next(corner.folder.rglob("journal.jsonl")).unlink()
         engine.docker("exec", "staging-b-1", "busybox", "touch", "/sick")
-        wait_for(lambda: engine.inspect("staging-b-1")["RestartCount"], within=60, what="the member crashes")
+        eventually(lambda: engine.inspect("staging-b-1")["RestartCount"], within=60, what="the member crashes")
         found, *output = corner.command("recover", "mesh", within=200)
         assert (found, "b keeps crashing" in " ".join("".join(output).split())) == (code, bool(code)), output
 
 
-def test_a_container_that_cannot_start_again_fails_with_its_error(corner: Sandbox) -> None:
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(
+    ("fault", "policy"),
+    [("stop", "unless-stopped"), ("kill", "'no'"), ("kill", "always")],
+)
+def test_a_container_that_cannot_start_again_fails_with_its_error(corner: ForkingSandbox, fault: str, policy: str) -> None:
     """The run's own project is removed, so the result is a failure and not a dirty environment."""
-    with running_project(corner.folder, mesh_of("[a]", MESH), f"services: {{a: {shell_service('mkdir /lock || exit 1')}}}"):
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", "{recover: answers, within: 5s}")
-        run = corner.run("trial")
-        assert run.ended(within=180) == 1, run.said()
-        assert "File exists" in " ".join(run.printed().split())
+    once = shell_service("true", f"restart: {policy}").replace("trap exit", "mkdir /lock || exit 1; trap exit")
+    write_project(corner.folder, mesh_of("[a]").replace("60s", "10s"), f"services: {{a: {once}}}")
+    write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 2s}}", "{recover: answers, within: 5s}")
+    run = corner.run("trial")
+    assert run.ended(within=180) == 1, run.said()
+    assert "File exists" in str(run.verdict().findings)

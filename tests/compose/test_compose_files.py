@@ -1,7 +1,6 @@
 """Tests that realistic Compose files and remote Engines either work or are rejected with a reason."""
 
 import asyncio
-import hashlib
 import json
 import os
 import re
@@ -16,6 +15,7 @@ from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.environments.kinds.reopen import open_environment
 from meshkit_chaos.faults import CpuLimit, Impose, Kill, Lift, LinkPolicy, MemoryLimit, NamedLever, Start, Stop
 from meshkit_chaos.slo import Duration
+from tests.support.environments.compose.compose_runs import ForkingSandbox
 from tests.support.environments.compose.private_docker_engine import PrivateEngine, run_checked
 from tests.support.environments.compose.small_compose_project import (
     COMPOSE,
@@ -29,7 +29,7 @@ from tests.support.environments.compose.small_compose_project import (
     shape_link,
     write_project,
 )
-from tests.support.lab.lab_runs import Sandbox, wait_for
+from tests.support.environments.polling import eventually
 
 pytestmark = pytest.mark.usefixtures("engine")
 
@@ -172,7 +172,7 @@ def test_memory_limit_kills_a_process_that_exceeds_it(tmp_path: Path, engine: Pr
     asyncio.run(work())
 
 
-def test_the_hosts_network_is_never_shaped(corner: Sandbox, engine: PrivateEngine) -> None:
+def test_the_hosts_network_is_never_shaped(corner: ForkingSandbox, engine: PrivateEngine) -> None:
     """A host-network member can be killed and started, but both the run and the action reject network faults."""
     compose = f"services:\n  node:{SERVER}    network_mode: host\n"
     mesh_file = MESH.replace("yaml]", "yaml], host_ports: []")
@@ -217,7 +217,7 @@ def test_project_that_is_not_running_is_rejected(tmp_path: Path) -> None:
         DRIVER.register(request_for(tmp_path / "mesh.yaml", tmp_path / "state"))
 
 
-def test_plan_reports_missing_kernel_features(corner: Sandbox) -> None:
+def test_plan_reports_missing_kernel_features(corner: ForkingSandbox) -> None:
     """The latency fault is rejected with a mention of netem if and only if the kernel lacks netem."""
     write_project(corner.folder)
     trial = ["unshare", "--net", "tc", "qdisc", "add", "dev", "lo", "root", "netem"]
@@ -225,18 +225,6 @@ def test_plan_reports_missing_kernel_features(corner: Sandbox) -> None:
     code, printed, _ = corner.command("plan")
     assert (code != 0, "the fault latency needs netem in the kernel" in printed) == (lacks, lacks), printed
     assert printed.count("cannot run") == lacks
-
-
-def test_a_binary_is_mounted_and_its_digest_is_in_the_verdict(corner: Sandbox) -> None:
-    """The mounted binary runs although the image lacks it and the container uses another user."""
-    program = Path(shutil.copy(shutil.which("busybox"), corner.folder))
-    binary = 'binaries: {busybox: {path: busybox}}\ncommand: ["${binary.busybox}"]\n'
-    write_project(
-        corner.folder, MESH + binary, "services: {node: {image: local/etcd, user: '1000', command: httpd -f -p 8080 -h /etc}}"
-    )
-    run = corner.run("crash")
-    assert run.ended(within=180) == 0, run.said()
-    assert hashlib.sha256(program.read_bytes()).hexdigest() in (run.out / "verdict.json").read_text()
 
 
 async def restart_and_cut_link(folder: Path, compose: str) -> None:
@@ -279,7 +267,7 @@ def test_engine_behind_ssh_works(tmp_path: Path, engine: PrivateEngine, monkeypa
     run_checked(*engine.inside, "mkdir", "-p", "/run/sshd")
     with subprocess.Popen([*engine.inside, sshd, "-D", "-f", tmp_path / "sshd.conf"]) as server:
         try:
-            wait_for((tmp_path / "pid").exists, within=60, what="sshd listens")
+            eventually((tmp_path / "pid").exists, within=60, what="sshd listens")
             monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
             monkeypatch.setenv("DOCKER_HOST", f"ssh://{host}")
             asyncio.run(restart_and_cut_link(tmp_path, COMPOSE.replace("scale: 3", "ports: ['8080:8080']")))

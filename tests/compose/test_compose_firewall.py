@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -10,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.kinds.compose.firewall import find_unfiltered_routes
 from meshkit_chaos.faults import Kill, Start
+from tests.support.environments.compose.compose_runs import ForkingSandbox
 from tests.support.environments.compose.private_docker_engine import PrivateEngine, in_network_of, run_checked
 from tests.support.environments.compose.small_compose_project import (
     deployed,
@@ -20,7 +19,6 @@ from tests.support.environments.compose.small_compose_project import (
     write_project,
     write_scenario,
 )
-from tests.support.lab.lab_runs import Sandbox
 
 ENGINE_ADDRESS, OUTSIDE_ADDRESS = "198.51.100.1", "198.51.100.2"
 ACCEPTED = "accept_risks: [outbound-connections]\n"
@@ -91,37 +89,19 @@ def test_only_declared_ways_lead_out_of_the_copy(tmp_path: Path, engine: Private
     ],
     ids=["exits", "unsteady"],
 )
-def test_a_service_that_downloads_at_its_start_gets_the_key(corner: Sandbox, script: str, path: str) -> None:
-    """The failed deployment or baseline names the risk, and the run passes once it is accepted."""
+def test_a_service_that_downloads_at_its_start_gets_the_key(corner: ForkingSandbox, script: str, path: str) -> None:
+    """The failed deployment or baseline names the risk, and the download works once the risk is accepted."""
     service = shell_service("true").replace("trap exit TERM;", f"trap exit TERM; {script};")
-    for accepted, code in (("", 2), (ACCEPTED, 0)):
-        write_project(corner.folder, mesh_of("[a]") + accepted, f"services: {{a: {service}}}")
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 3s}", "{recover: answers, within: 20s}")
-        file = corner.folder / "chaos-scenarios.yaml"
-        file.write_text(file.read_text().replace("/hostname", f"/{path}").replace("within: 30s", "within: 4s"))
-        run = corner.run("trial")
-        assert run.ended(within=240) == code, run.said()
-        assert (ACCEPTED.strip() in " ".join(run.printed().split())) == (not accepted)
-        shutil.rmtree(corner.folder / "out")
+    compose = f"services: {{a: {service}}}"
+    write_project(corner.folder, mesh_of("[a]"), compose)
+    write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 3s}", "{recover: answers, within: 20s}")
+    file = corner.folder / "chaos-scenarios.yaml"
+    file.write_text(file.read_text().replace("/hostname", f"/{path}").replace("within: 30s", "within: 4s"))
+    run = corner.run("trial")
+    assert (run.ended(within=240), ACCEPTED.strip() in " ".join(run.printed().split())) == (2, True), run.said()
 
+    async def deploy() -> None:
+        async with deployed(corner.folder, mesh_of("[a]") + ACCEPTED, compose) as mesh:
+            assert (await mesh.client().get(f"http://a:8080/{path}")).is_success
 
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(
-    ("service", "network", "is_risk"),
-    [
-        ({"networks": {"net": None}}, {}, False),
-        ({"networks": {"net": None}}, {"external": True}, True),
-        ({"networks": {"net": None}}, {"external": True, "name": "closed"}, False),
-        ({"networks": {"net": None}}, {"driver": "macvlan"}, True),
-        ({"network_mode": "host"}, {}, True),
-        ({"network_mode": "bridge"}, {}, True),
-        ({"network_mode": "container:vpn"}, {}, True),
-        ({"network_mode": "service:other"}, {}, False),
-        ({"network_mode": "none"}, {"external": True}, False),
-    ],
-)
-def test_a_way_around_the_firewall_is_a_risk(service: dict, network: dict, is_risk: bool) -> None:
-    """Only the run's own bridges and internal networks are closed."""
-    model = {"services": {"a": service}, "networks": {"net": {"name": "team"} | network}}
-    risks = find_unfiltered_routes(model, [{"Name": "closed", "Internal": True}, {"Name": "team", "Internal": False}])
-    assert [risk.name for risk in risks] == ["outbound-connections"] * is_risk
+    asyncio.run(deploy())

@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
+from tests.support.environments.compose.compose_runs import ForkingSandbox
 from tests.support.environments.compose.private_docker_engine import PrivateEngine
 from tests.support.environments.compose.small_compose_project import (
+    RECOVERS,
     deployed,
     mesh_of,
     running_project,
@@ -17,14 +19,12 @@ from tests.support.environments.compose.small_compose_project import (
     write_project,
     write_scenario,
 )
-from tests.support.lab.lab_runs import Sandbox
 
 pytestmark = pytest.mark.usefixtures("engine")
 
-RECOVERS = "{recover: answers, within: 20s, settle: 1s}"
 WRITES = "for f in /data/log /kept/log /bound/log /settings /output/log; do hostname >>$f; done"
 MOUNTS = "volumes: ['./data:/data', 'kept:/kept', 'bound:/bound', './settings:/settings', './output:/output']"
-TRAFFIC = "while :; do wget -qO- staging-node-1:8080/hostname || echo lost; seq 30000 >/dev/null; sleep 0.1; done"
+TRAFFIC = "while :; do wget -qO- staging-node-1:8080/hostname || echo lost; sleep 0.2; done"
 STACK = f"""
 name: staging
 services:
@@ -56,8 +56,20 @@ FAULTS = (
 MOMENTARY_FAULTS = ("restart", "rolling-restart", "act, with: {name: touch}")
 
 
-@pytest.mark.timeout(1200)
-def test_every_fault_leaves_the_teams_stack_untouched(corner: Sandbox, engine: PrivateEngine) -> None:
+def output_in_member(folder: Path, engine: PrivateEngine, compose: str, script: str) -> str:
+    """Deploy the member ``a``, and return a script's output there. The directory ``files`` must get no new entries."""
+
+    async def work() -> str:
+        async with deployed(folder, mesh_of("[a]"), compose):
+            return engine.shell(engine.container("a"), script)
+
+    before = set(folder.glob("files/**/*"))
+    output = asyncio.run(work())
+    assert set(folder.glob("files/**/*")) == before
+    return output
+
+
+def test_every_fault_leaves_the_teams_stack_untouched(corner: ForkingSandbox, engine: PrivateEngine) -> None:
     """Faults that need netem use the same queues as ``bandwidth``. ``membership-surge`` is tested with etcd."""
     folder, names = corner.folder, ("staging-node-1", "staging-node-2", "front")
     (folder / "bound").mkdir()
@@ -65,27 +77,32 @@ def test_every_fault_leaves_the_teams_stack_untouched(corner: Sandbox, engine: P
     engine.docker("volume", "create", "kept")
 
     def snapshot() -> list:
-        facts = [engine.inspect(name) | {"Mounts": None, "ExecIDs": None} for name in (*names, "team-net")]
+        facts = [engine.inspect(name) | {"Mounts": None, "ExecIDs": None} for name in names]
         data = engine.shell(names[0], "cat /data/log /kept/log /bound/log /settings; ls /etc")
-        return [facts, data, engine.things(), sorted(engine.docker("images", "--quiet").split())]
+        return [
+            facts,
+            engine.get("/networks/team-net"),
+            data,
+            engine.things(),
+            sorted(engine.docker("images", "--quiet").split()),
+        ]
 
     with running_project(folder, STACK_MESH, STACK):
         steps = [*(f"{fault}, hold: 1s" for fault in FAULTS), *MOMENTARY_FAULTS]
         text = ", ".join(f"{{fault: {step}, target: {{names: [node-1]}}}}" for step in steps)
-        write_scenario(folder, text, "{recover: answers, within: 20s, settle: 1s, after: fault-1}")
+        write_scenario(folder, text, "{recover: answers, within: 8s, settle: 1s, after: fault-1}")
         plan = json.loads(corner.command("plan", "--format=json", within=180)[1])
         assert sum("its own copy" in note for note in plan["notes"]) == 4, plan["notes"]
         assert [f"{folder}/output" in warning for warning in plan["warnings"]] == [True]
         before = snapshot()
-        run = corner.run("trial", "--allow-commands")
-        run.ended(within=900)
+        run = corner.run("trial", "--allow-commands", "--retries=0")
+        run.ended(within=500)
         assert len(list(run.record().of(ev.FaultInjected))) == len(steps), run.said()
         assert snapshot() == before
         team_node = engine.inspect(names[0])["Config"]["Hostname"]
         assert set(engine.docker("logs", "front").split()) == {team_node}
         assert team_node not in (run.folder / "logs/front/front.log").read_text()
-        runs = len(list(run.folder.parent.iterdir()))  # an inconclusive run is retried, with new containers
-        assert len(set((folder / "output/log").read_text().split())) == 2 + 2 * runs
+        assert len(set((folder / "output/log").read_text().split())) == 4
     engine.docker("volume", "rm", "kept")
 
 
@@ -164,7 +181,7 @@ secrets: {{token: {{environment: TOKEN}}}}
     asyncio.run(work())
 
 
-def test_plan_rejects_a_taken_subnet_and_a_taken_host_port(corner: Sandbox) -> None:
+def test_plan_rejects_a_taken_subnet_and_a_taken_host_port(corner: ForkingSandbox) -> None:
     """The file's variables are interpolated, but cannot choose the program that `plan` runs."""
     a = shell_service("true", "ports: ['28080:8080']", "environment: {PEER: '${HOST:?}:28080'}")
     compose = f"services: {{a: {a}}}\nnetworks: {{default: {{ipam: {{config: [subnet: 10.96.0.0/24]}}}}}}"
@@ -185,73 +202,38 @@ def test_plan_rejects_a_taken_subnet_and_a_taken_host_port(corner: Sandbox) -> N
 
 
 @pytest.mark.sample(1)
-@pytest.mark.usefixtures("engine")
 @pytest.mark.parametrize(("section", "mounted"), [("configs", "gen"), ("secrets", "gen"), ("configs", "gen/text")])
-def test_a_config_that_a_job_writes_comes_from_the_copy(corner: Sandbox, section: str, mounted: str) -> None:
-    """The member exits if it reads the file that the team's last deployment generated."""
+def test_a_config_that_a_job_writes_comes_from_the_copy(
+    tmp_path: Path, engine: PrivateEngine, section: str, mounted: str
+) -> None:
+    """The member must not read the file that the team's last deployment generated."""
     job = f"{{image: local/busybox, volumes: [./{mounted}:/{mounted}], command: [busybox, sh, -c, 'echo new >/gen/text']}}"
     keys = (f"{section}: [{{source: text, target: /text}}]", "depends_on: {job: {condition: service_completed_successfully}}")
-    member = shell_service("grep new /text || exit 1", *keys)
-    write_project(
-        corner.folder, mesh_of("[a]"), f"services: {{a: {member}, job: {job}}}\n{section}: {{text: {{file: gen/text}}}}"
-    )
-    (corner.folder / "gen").mkdir()
-    (corner.folder / "gen/text").write_text("old")
-    write_scenario(
-        corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", "{recover: answers, within: 10s, settle: 1s}"
-    )
-    run = corner.run("trial")
-    assert (run.ended(within=120), (corner.folder / "gen/text").read_text()) == (0, "old"), run.said()
+    compose = f"services: {{a: {shell_service('true', *keys)}, job: {job}}}\n{section}: {{text: {{file: gen/text}}}}"
+    (tmp_path / "gen").mkdir()
+    (tmp_path / "gen/text").write_text("old")
+    assert (output_in_member(tmp_path, engine, compose, "cat /text"), (tmp_path / "gen/text").read_text()) == ("new", "old")
 
 
-def assert_passes_without_new_paths(corner: Sandbox, compose: str) -> None:
-    """Run a scenario on member ``a``, and check that the directory ``files`` has the same entries afterwards."""
-    write_project(corner.folder, mesh_of("[a]"), compose)
-    write_scenario(
-        corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", "{recover: answers, within: 10s, settle: 1s}"
-    )
-    before = set(corner.folder.glob("files/**/*"))
-    run = corner.run("trial")
-    assert (run.ended(within=120), set(corner.folder.glob("files/**/*"))) == (0, before), run.said()
+def test_the_project_name_variable_keeps_its_usual_value(tmp_path: Path, engine: PrivateEngine) -> None:
+    """That holds in names, paths and variables. The member runs the new build, under a tag that does not exist before."""
+    for directory in ("files/shop", "app"):
+        (tmp_path / directory).mkdir(parents=True)
+    (tmp_path / "files/shop/env").write_text("FOUND=yes")
+    (tmp_path / "app/Dockerfile").write_text("FROM local/busybox\nENV BUILT=new")
+    (tmp_path / ".env").write_text("COMPOSE_PROJECT_NAME=shop")
+    keys = ("container_name: '@_db'", "volumes: ['./files/@:/app:ro']", "env_file: 'files/@/env'", "environment: {DB: '@'}")
+    member = shell_service("true", *keys).replace("local/busybox", "'@/app:stable'").replace("@", "${COMPOSE_PROJECT_NAME}")
+    job = "{build: {context: app, tags: ['shop/app:stable']}, command: [busybox, 'true']}"
+    script = "ping -c1 shop_db >/dev/null && echo $DB $FOUND $BUILT $(cat /app/env)"
+    assert output_in_member(tmp_path, engine, f"services: {{a: {member}, job: {job}}}", script) == "shop yes new FOUND=yes"
 
 
 @pytest.mark.sample(1)
-@pytest.mark.usefixtures("engine")
-@pytest.mark.parametrize(
-    ("key", "check"),
-    [
-        ("container_name: '${COMPOSE_PROJECT_NAME}_db'", "ping -c1 shop_db"),
-        ("volumes: ['./files/${COMPOSE_PROJECT_NAME}:/etc/app:ro']", "grep yes /etc/app/env"),
-        ("env_file: 'files/${COMPOSE_PROJECT_NAME}/env'", "env | grep FOUND=yes"),
-        ("environment: {DB: '${COMPOSE_PROJECT_NAME}'}", "env | grep DB=shop"),
-    ],
-)
-def test_the_project_name_variable_keeps_its_usual_value(corner: Sandbox, key: str, check: str) -> None:
-    """The member exits unless it sees what it would see under ``compose up``."""
-    (corner.folder / "files/shop").mkdir(parents=True)
-    (corner.folder / "files/shop/env").write_text("FOUND=yes")
-    (corner.folder / ".env").write_text("COMPOSE_PROJECT_NAME=shop")
-    assert_passes_without_new_paths(corner, f"services: {{a: {shell_service(f'{check} || exit 1', key)}}}")
-
-
-@pytest.mark.sample(1)
-@pytest.mark.usefixtures("engine")
 @pytest.mark.parametrize("existing", ["", "files/out", "files/out/other", "files/out/new"])
-def test_a_missing_read_only_source_is_not_created_on_the_host(corner: Sandbox, existing: str) -> None:
+def test_a_missing_read_only_source_is_not_created_on_the_host(tmp_path: Path, engine: PrivateEngine, existing: str) -> None:
     """The mount still shows what is written below it through another mount."""
-    (corner.folder / existing).mkdir(parents=True, exist_ok=True)
-    mounts = "volumes: ['./files/certs:/certs:ro', './files/out:/seen:ro', './files/out/new:/new']"
-    member = shell_service("touch /new/x && ls /certs /seen/new/x || exit 1", mounts)
-    assert_passes_without_new_paths(corner, f"services: {{a: {member}}}")
-
-
-@pytest.mark.usefixtures("engine")
-def test_a_member_runs_the_new_build_under_any_of_its_tags(corner: Sandbox) -> None:
-    """The tag does not exist before the run, and the member's image is named after the project."""
-    (corner.folder / "app").mkdir()
-    (corner.folder / "app/Dockerfile").write_text("FROM local/busybox\nENV BUILT=yes")
-    build = "{context: app, tags: ['shop/app:stable']}"
-    member = shell_service("env | grep BUILT=yes || exit 1").replace("local/busybox", "'${COMPOSE_PROJECT_NAME}/app:stable'")
-    assert_passes_without_new_paths(
-        corner, f"name: shop\nservices: {{a: {member}, job: {{build: {build}, command: [busybox, 'true']}}}}"
-    )
+    (tmp_path / existing).mkdir(parents=True, exist_ok=True)
+    member = shell_service("true", "volumes: ['./files/certs:/certs:ro', './files/out:/seen:ro', './files/out/new:/new']")
+    script = "touch /new/x && ls /certs && ls /seen/new"
+    assert output_in_member(tmp_path, engine, f"services: {{a: {member}}}", script) == "x"

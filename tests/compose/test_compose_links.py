@@ -18,7 +18,7 @@ from tests.support.environments.compose.small_compose_project import (
     send_datagrams,
     shape_link,
 )
-from tests.support.lab.lab_runs import wait_for
+from tests.support.environments.polling import eventually
 
 pytestmark = pytest.mark.usefixtures("engine")
 
@@ -106,7 +106,7 @@ def test_rules_expire_at_their_deadline_unattended(tmp_path: Path, engine: Priva
             await mesh.pull(shape_link(CUT))
             await mesh.pull(shape_link(LinkPolicy(cut=True, rate=10**6), lasting="2s"))
             assert engine.rules()
-            wait_for(lambda: not list_helper_containers(engine), within=60, what="the helpers end")
+            eventually(lambda: not list_helper_containers(engine), within=60, what="the helpers end")
             assert engine.rules() == []
 
             await mesh.pull(shape_link(CUT))
@@ -122,7 +122,6 @@ def test_rules_expire_at_their_deadline_unattended(tmp_path: Path, engine: Priva
     asyncio.run(work())
 
 
-@pytest.mark.usefixtures("engine")
 def test_receivers_share_a_bandwidth_limit(tmp_path: Path) -> None:
     """Each receiver's packets alone fit into the queue's burst."""
 

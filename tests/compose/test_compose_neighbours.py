@@ -11,9 +11,11 @@ from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.verdict.journal.events import ProblemNoted
+from tests.support.environments.compose.compose_runs import ForkingSandbox
 from tests.support.environments.compose.private_docker_engine import PrivateEngine
 from tests.support.environments.compose.small_compose_project import (
     MESH,
+    RECOVERS,
     SERVER,
     deployed,
     mesh_of,
@@ -23,7 +25,6 @@ from tests.support.environments.compose.small_compose_project import (
     write_project,
     write_scenario,
 )
-from tests.support.lab.lab_runs import Sandbox
 
 SINGLE_MEMBER_MESH = MESH.replace("{service: node, replicas: 3}", "[node]")
 WITH_SIDECAR = f"""
@@ -94,7 +95,9 @@ async def _prepare_and_close(request) -> None:
     await (await DRIVER.prepare(request)).close()
 
 
-def test_requests_to_a_port_that_only_the_teams_stack_publishes_are_rejected(engine: PrivateEngine, corner: Sandbox) -> None:
+def test_requests_to_a_port_that_only_the_teams_stack_publishes_are_rejected(
+    engine: PrivateEngine, corner: ForkingSandbox
+) -> None:
     """The port may come from an override file. A container of another project is a risk that can be accepted."""
     text = "name: %s\nservices: {a: %s}"
     with running_project(corner.folder, mesh_of("[a]"), text % ("staging", shell_service("true", "ports: ['80:8080']"))):
@@ -120,8 +123,8 @@ def test_requests_to_a_port_that_only_the_teams_stack_publishes_are_rejected(eng
 
 @pytest.mark.sample(1)
 @pytest.mark.usefixtures("engine")
-@pytest.mark.parametrize(("fault", "member", "code"), [("kill", "node-1", 0), ("pause", "node-1", 1), ("pause", "node-3", 1)])
-def test_a_service_name_leads_to_every_running_replica(corner: Sandbox, fault: str, member: str, code: int) -> None:
+@pytest.mark.parametrize(("fault", "member", "code"), [("pause", "node-3", 1), ("kill", "node-1", 0), ("pause", "node-1", 1)])
+def test_a_service_name_leads_to_every_running_replica(corner: ForkingSandbox, fault: str, member: str, code: int) -> None:
     """Docker's DNS server drops a stopped replica, but keeps a frozen one."""
     probe = "  served: {probe: {http: {url: 'http://node:8080/hostname'}, timeout: 1s, every: 1s, need: all}}"
     step = f"{{fault: {fault}, target: {{names: [{member}]}}, hold: 10s}}"
@@ -131,21 +134,18 @@ def test_a_service_name_leads_to_every_running_replica(corner: Sandbox, fault: s
         assert run.ended(within=180) == code, run.said()
 
 
-def test_a_file_that_mounts_the_docker_socket_is_rejected(engine: PrivateEngine, corner: Sandbox) -> None:
+def test_a_file_that_mounts_the_docker_socket_is_rejected(engine: PrivateEngine, corner: ForkingSandbox) -> None:
     """The hint works, and leaves a warning."""
     socket = engine.folder / "docker.sock"
     agent = shell_service("true", f"volumes: ['{socket}:/docker:ro']")
     text = f"name: staging\nservices: {{a: {shell_service('true')}, agent: {agent}}}"
     with running_project(corner.folder, mesh_of("[a]"), text):
-        write_scenario(
-            corner.folder, "{fault: kill, target: {names: [a]}, hold: 3s}", "{recover: answers, within: 20s, settle: 1s}"
-        )
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 3s}", RECOVERS)
         run = corner.run("trial")
         assert (run.ended(within=180), f"shared: [{socket}]" in run.said()) == (2, True), run.said()
         (corner.folder / "mesh.yaml").write_text(mesh_of("[a]").replace("yaml]", f"yaml], shared: [{socket}]"))
-        (corner.folder / "out").rename(corner.folder / "rejected")
-        run = corner.run("trial")
-        assert (run.ended(within=180), "warning: agent may write to" in run.said()) == (0, True), run.said()
+        code, _, warnings = corner.command("plan")
+        assert (code, "warning: agent may write to" in warnings) == (0, True), warnings
 
 
 @pytest.mark.sample(1)
@@ -158,7 +158,9 @@ def test_a_file_that_mounts_the_docker_socket_is_rejected(engine: PrivateEngine,
         ("volumes: ['nfs:/data']", "{nfs: {driver_opts: {type: nfs, device: ':/export'}}}", "nfs"),
     ],
 )
-def test_a_writable_mount_that_cannot_be_copied_must_be_listed(corner: Sandbox, keys: str, volumes: str, shared: str) -> None:
+def test_a_writable_mount_that_cannot_be_copied_must_be_listed(
+    corner: ForkingSandbox, keys: str, volumes: str, shared: str
+) -> None:
     """The large file is sparse."""
     (corner.folder / "large").mkdir()
     with (corner.folder / "large/table").open("wb") as file:
@@ -172,10 +174,9 @@ def test_a_writable_mount_that_cannot_be_copied_must_be_listed(corner: Sandbox, 
     assert corner.command("plan")[0] == 0
 
 
-@pytest.mark.sample(1)
 @pytest.mark.usefixtures("engine")
 @pytest.mark.parametrize(("accepted", "code"), [("", 2), ("replaced-image", 2), ("outside-access", 0)])
-def test_a_risk_is_rejected_unless_it_is_accepted_by_name(corner: Sandbox, accepted: str, code: int) -> None:
+def test_a_risk_is_rejected_unless_it_is_accepted_by_name(corner: ForkingSandbox, accepted: str, code: int) -> None:
     """An accepted risk is still shown."""
     compose = f"services: {{a: {shell_service('true', 'ipc: host')}}}"
     write_project(corner.folder, f"{mesh_of('[a]')}accept_risks: [{accepted}]\n", compose)

@@ -11,10 +11,9 @@ import pytest
 from meshkit_chaos.environments.network.timeouts import MemberTimeout
 from meshkit_chaos.slo import Duration, TcpCheck
 from meshkit_chaos.verdict.journal.events import FaultInjected
-from tests.support.environments.compose.compose_crashes_setup import wait_for_event
+from tests.support.environments.compose.compose_runs import ForkingSandbox, wait_for_event
 from tests.support.environments.compose.private_docker_engine import PrivateEngine
 from tests.support.environments.compose.small_compose_project import MESH, SCENARIOS, SERVER, deployed, write_project
-from tests.support.lab.lab_runs import Sandbox
 
 SINGLE_MEMBER_MESH = MESH.replace("replicas: 3", "replicas: 1") + "accept_risks: [outside-access, outbound-connections]\n"
 SINGLE_SERVICE_COMPOSE = f"services:\n  node:{SERVER}    network_mode: bridge\n"
@@ -50,43 +49,29 @@ async def until_clean(engine: PrivateEngine) -> None:
             await asyncio.sleep(0.3)
 
 
-def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Probes avoid ``inspect``, which hangs for seconds when a CPU-starved container starts its health check."""
-    passed: list[bytes] = []
-
-    async def note(data: bytes) -> None:
-        passed.append(data)
-
-    async def probe() -> None:
-        async with engine_proxy(engine, note) as host:
-            monkeypatch.setenv("DOCKER_HOST", host)
-            async with deployed(tmp_path, SINGLE_MEMBER_MESH, SINGLE_SERVICE_COMPOSE) as mesh:
-                inspect = f"{(await mesh.containers.require('node-1')).path}/json".encode()
-                passed.clear()
-                mesh.containers.forget_listing()
-                assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("30s"))).ok
-                assert inspect not in b"".join(passed)
-                assert passed[0].startswith(b"GET /v1.4")
-
-    asyncio.run(probe())
-
-
 def test_a_slow_engine_does_not_use_up_a_probes_timeout(
     tmp_path: Path, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The address lookup takes longer than the timeout, and the member still answers in time."""
-    delay = [0.0]
+    """The address lookup takes longer than the timeout. It avoids ``inspect``, which hangs for a CPU-starved container."""
+    delay, passed = [0.0], []
+
+    async def slow_down(data: bytes) -> None:
+        passed.append(data)
+        await asyncio.sleep(delay[0])
 
     async def probe() -> None:
-        async with engine_proxy(engine, lambda _: asyncio.sleep(delay[0])) as host:
+        async with engine_proxy(engine, slow_down) as host:
             monkeypatch.setenv("DOCKER_HOST", host)
             async with deployed(tmp_path, SINGLE_MEMBER_MESH, SINGLE_SERVICE_COMPOSE) as mesh:
+                inspect = f"{(await mesh.containers.require('node-1')).path}/json".encode()
                 delay[0] = 0.3
+                passed.clear()
                 mesh.containers.forget_listing()
                 async with (timeout := MemberTimeout(Duration.parse("500ms"))):
                     assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("500ms"))).ok
                 delay[0] = 0
                 assert timeout.stopwatch.preparing > 0.5
+                assert (b"GET /v1.4" in b"".join(passed), inspect in b"".join(passed)) == (True, False)
 
     asyncio.run(probe())
 
@@ -107,11 +92,11 @@ def test_killed_kernel_feature_check_leaves_nothing(engine: PrivateEngine) -> No
     asyncio.run(killed())
 
 
-def test_engine_outage_until_the_run_ends_is_cleaned_up(corner: Sandbox, engine: PrivateEngine) -> None:
+def test_engine_outage_until_the_run_ends_is_cleaned_up(corner: ForkingSandbox, engine: PrivateEngine) -> None:
     """The mesh is not blamed, and the watchdog removes the project once the Engine is back."""
     write_project(corner.folder, SINGLE_MEMBER_MESH, SINGLE_SERVICE_COMPOSE)
     scenarios = SCENARIOS.partition("  - id: everything")[0].replace("{within: 20s}", "{within: 1s, verify: [answers]}")
-    (corner.folder / "chaos-scenarios.yaml").write_text(scenarios.replace("timeout: 2s", "every: 200ms, timeout: 2s"))
+    (corner.folder / "chaos-scenarios.yaml").write_text(scenarios.replace("every: 500ms", "every: 200ms"))
     run = corner.run("crash")
     wait_for_event(run, FaultInjected)
     engine.stop()

@@ -3,6 +3,7 @@
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
+from tests.support.environments.compose.compose_runs import wait_for_event
 from tests.support.environments.compose.private_docker_engine import run_checked
 from tests.support.environments.compose.small_compose_project import (
     STAGING,
@@ -23,35 +24,16 @@ STACK = f"services: {{a: {shell_service('true')}, b: {shell_service('true')}, st
 )
 def test_an_outage_after_an_outside_change_is_inconclusive(corner, change, repair, code):
     """A process that dies inside its container is still the system's failure."""
-    probe = "  stored: {probe: {http: {url: 'http://store:8080/hostname'}, timeout: 1s}}"
+    probe = "  stored: {probe: {http: {url: 'http://store:8080/hostname'}, every: 500ms, timeout: 1s}}"
     with running_project(corner.folder, mesh_of("[a, b]", STAGING), STACK) as compose:
         step = "{fault: pause, target: {names: [a]}, hold: 10s}, {wait: 6s}"
         write_scenario(corner.folder, step, "{stay: stored, during: hold, tolerate: 2s}", more=probe)
         run = corner.run("trial")
-        run.reached(ev.FaultInjected)
+        wait_for_event(run, ev.FaultInjected)
         run_checked(*compose, *change.split(), *([] if code == 1 else ["store"]))
-        run.reached(ev.RevertDone)
+        wait_for_event(run, ev.RevertDone)
         run_checked(*compose, *repair.split(), "store")
         assert (run.ended(within=180), "Docker API" in run.said()) == (code, code == 2), run.said()
-
-
-@pytest.mark.sample(1)
-@pytest.mark.parametrize(
-    ("fault", "option"),
-    [
-        ("memory-pressure, with: {left: 8mb}", "-m256m --memory-swap=256m"),
-        ("cpu-pressure, with: {share: 1%}", "--cpu-quota=70000"),
-        ("cpu-pressure, with: {share: 1%}", "--cpu-quota=-1"),
-    ],
-)
-def test_a_limit_from_outside_ends_the_fault(engine, corner, fault, option):
-    """The report gives the value that the revert replaced."""
-    with running_project(corner.folder, mesh_of("[a, b]", STAGING), STACK):
-        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}", "{stay: answers, during: hold}")
-        run = corner.run("trial")
-        run.reached(ev.EffectObserved)
-        engine.docker("update", *option.split(), "staging-a-1")
-        assert (run.ended(within=180), "from outside the run" in run.said()) == (2, True), run.said()
 
 
 @pytest.mark.sample(1)
@@ -62,7 +44,7 @@ def test_a_change_that_may_help_the_system_gives_no_pass(corner, change, plan_co
     with running_project(corner.folder, mesh_of("[a, b]", STAGING), STACK) as compose:
         write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 8s}", "{recover: answers, within: 9s}")
         run = corner.run("trial")
-        run.reached(ev.FaultInjected)
+        wait_for_event(run, ev.FaultInjected)
         run_checked(*compose, *change.split())
         assert (run.ended(within=180), "Docker API" in run.said()) == (2, True), run.said()
         assert [corner.command(name)[0] for name in ("plan", "run")] == [plan_code] * 2
@@ -78,14 +60,20 @@ def test_a_change_that_may_help_the_system_gives_no_pass(corner, change, plan_co
     ],
 )
 def test_a_revert_keeps_a_limit_that_the_owner_raised(engine, corner, fault, option, limits):
-    """The project differs from before, until the owner accepts that."""
+    """A change of the same limit ends the fault. The project differs from before, until the owner accepts that."""
     a = shell_service("true", "cpus: 0.5", "mem_limit: 64m")
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {a}}}"):
-        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}", "{stay: answers, during: hold}")
+        write_scenario(
+            corner.folder,
+            f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}",
+            "{stay: answers, during: hold}",
+            rollback="within: 5s",
+        )
         run = corner.run("trial")
-        run.reached(ev.EffectObserved)
+        wait_for_event(run, ev.EffectObserved)
         engine.docker("update", *option.split(), "staging-a-1")
         assert run.ended(within=240) == 3, run.said()
+        assert ("from outside the run" in run.said()) == (fault.startswith("memory") or "cpus" in option)
         code, *output = corner.command("recover", "mesh", "--accept", "--wait=2m", within=200)
         assert code == 0, output
         config = engine.inspect("staging-a-1")["HostConfig"]

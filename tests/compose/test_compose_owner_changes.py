@@ -3,57 +3,62 @@
 import os
 import shutil
 import signal
-import time
 
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.environments.compose.compose_crashes_setup import kill_together, run_recover, wait_for_event
-from tests.support.environments.compose.compose_rollback_setup import CRASHES_ON_REQUEST, IDLE, RECOVERS
+from tests.support.environments.compose.compose_runs import ForkingSandbox, kill_together, run_recover, wait_for_event
 from tests.support.environments.compose.private_docker_engine import PrivateEngine, run_checked
 from tests.support.environments.compose.small_compose_project import (
+    CRASHES_ON_REQUEST,
+    IDLE,
+    RECOVERS,
     STAGING,
     mesh_of,
     running_project,
     shell_service,
     write_scenario,
 )
-from tests.support.lab.lab_runs import Sandbox, wait_for
+from tests.support.environments.polling import eventually
 
 pytestmark = pytest.mark.usefixtures("engine")
+
+BRIEF = "within: 5s"
+"""The limit for a rollback that cannot succeed."""
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "commands", [["down -t0", "create"], ["down -t0", "create", "start a"], ["up -t0 --no-start --force-recreate"]]
 )
-def test_the_watchdog_leaves_a_later_deployment_alone(corner: Sandbox, engine: PrivateEngine, commands: list[str]) -> None:
+def test_the_watchdog_leaves_a_later_deployment_alone(
+    corner: ForkingSandbox, engine: PrivateEngine, commands: list[str]
+) -> None:
     """The member cannot start twice, so the watchdog is still retrying when the team creates new containers."""
     once = IDLE.replace("trap exit", "mkdir /lock || exit 1; trap exit")
     with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {once}, b: {IDLE}}}") as compose:
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS)
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS, rollback=BRIEF)
         assert corner.run("trial").ended(within=180) == 3
-        time.sleep(8)  # the pauses between the retries grow
+        eventually(corner.failed_attempts, what="a first attempt")
         for words in commands:
             run_checked(*compose, *words.split())
-        wait_for(lambda: not corner.alive(), within=400, what="the watchdog gives up")
+        corner.wait_for_watchdog(attempts=2)
         assert engine.inspect("staging-b-1")["State"]["Status"] == "created"
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("words", "status"), [("stop -t0", "exited"), ("kill a", "exited"), ("pause a", "paused")])
-def test_the_watchdog_leaves_a_repair_alone(corner: Sandbox, engine: PrivateEngine, words: str, status: str) -> None:
+def test_the_watchdog_leaves_a_repair_alone(corner: ForkingSandbox, engine: PrivateEngine, words: str, status: str) -> None:
     """The run is dirty only because a worker has exited, so no further revert can help."""
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, worker: {IDLE}}}") as compose:
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", RECOVERS)
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", RECOVERS, rollback=BRIEF)
         run = corner.run("trial")
         wait_for_event(run, ev.FaultInjected)
         engine.docker("kill", "staging-worker-1")
         assert run.ended(within=180) == 3
-        files = corner.folder / "state/environments/mesh"
-        wait_for(lambda: any("has tried" in one.read_text() for one in files.glob("*.json")), within=90, what="a first attempt")
+        eventually(corner.failed_attempts, what="a first attempt")
         run_checked(*compose, *words.split())
-        wait_for(lambda: not corner.alive(), within=200, what="the watchdog gives up")
+        corner.wait_for_watchdog()
         assert engine.inspect("staging-a-1")["State"]["Status"] == status
 
 
@@ -69,45 +74,60 @@ def test_the_watchdog_leaves_a_repair_alone(corner: Sandbox, engine: PrivateEngi
     ],
 )
 def test_the_watchdog_starts_nothing_that_the_owner_stopped(
-    corner: Sandbox, engine: PrivateEngine, second_start: str, words: str
+    corner: ForkingSandbox, engine: PrivateEngine, second_start: str, words: str
 ) -> None:
     """The target hangs or is in a crash loop after its restart, so its revert has failed and is being retried."""
     broken = shell_service("true", "restart: always").replace("trap exit", f"mkdir /lock || {second_start}; trap exit")
-    mesh = mesh_of("[a, b]", STAGING)
+    mesh = mesh_of("[a, b]", STAGING).replace("60s", "10s")
     with running_project(corner.folder, mesh, f"services: {{a: {broken}, b: {IDLE}}}") as compose:
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS)
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS, rollback=BRIEF)
         assert corner.run("trial").ended(within=300) == 3
         run_checked(*compose, *words.split())
         container = "staging-b-1" if words.endswith(" b") else "staging-a-1"
         stopped = engine.inspect(container)["State"]
-        wait_for(lambda: not corner.alive(), within=400, what="the watchdog gives up")
+        corner.wait_for_watchdog(attempts=2)
         assert engine.inspect(container)["State"] == stopped
         assert stopped["Status"] in {"exited", "paused"}
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
-    ("words", "status"), [("stop b", "exited"), ("kill b", "exited"), ("pause b", "paused"), ("stop -t0", "exited")]
+    ("fault", "words", "status"),
+    [
+        ("kill", "stop b", "exited"),
+        ("pause", "kill b", "exited"),
+        ("pause", "pause b", "paused"),
+        ("pause", "stop -t0", "exited"),
+    ],
 )
-def test_the_watchdog_keeps_a_stop_during_the_run(corner: Sandbox, engine: PrivateEngine, words: str, status: str) -> None:
-    """Only `recover` starts a member that the owner stopped while another one was paused."""
-    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {IDLE}}}") as compose:
-        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 6s}", "{recover: answers, within: 3s}")
+def test_the_watchdog_keeps_a_stop_during_the_run(
+    corner: ForkingSandbox, engine: PrivateEngine, fault: str, words: str, status: str
+) -> None:
+    """Only `recover` starts a member that the owner stopped. A killed sidecar looks as if it had died with its member."""
+    sidecar = shell_service("true", "network_mode: 'service:a'")
+    services = f"services: {{a: {IDLE}, b: {IDLE}, side: {sidecar}}}"
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), services) as compose:
+        step = f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}"
+        write_scenario(corner.folder, step, "{recover: answers, within: 3s}", rollback=BRIEF)
         run = corner.run("trial")
         wait_for_event(run, ev.EffectObserved)
+        engine.docker("kill", "staging-side-1")
         run_checked(*compose, *words.split())
         assert run.ended(within=180) == 3, run.said()
-        wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
-        assert engine.inspect("staging-b-1")["State"]["Status"] == status
+        corner.wait_for_watchdog(attempts=1)
+        assert [engine.inspect(f"staging-{name}-1")["State"]["Status"] for name in ("b", "side")] == [status, "exited"]
         assert engine.inspect("staging-a-1")["State"]["Running"] == words.endswith(" b")
         assert "by itself" not in run.said()
+        engine.docker("start", "staging-a-1", "staging-side-1")
         assert run_recover(run)[0] == 0
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("recorded", [True, False])
+@pytest.mark.parametrize("recorded", [False, True])
 @pytest.mark.parametrize("fault", ["kill", "pause"])
-def test_a_stop_is_kept_after_a_crash_of_the_runner(corner: Sandbox, engine: PrivateEngine, fault: str, recorded: bool) -> None:
+def test_a_stop_is_kept_after_a_crash_of_the_runner(
+    corner: ForkingSandbox, engine: PrivateEngine, fault: str, recorded: bool
+) -> None:
     """The target and a member that crashed are restored. The others stay as their owner left them."""
     services = f"services: {{a: {IDLE}, b: {IDLE}, c: {IDLE}, d: {shell_service(CRASHES_ON_REQUEST)}}}"
     with running_project(corner.folder, mesh_of("[a, b, c, d]", STAGING), services):
@@ -122,7 +142,7 @@ def test_a_stop_is_kept_after_a_crash_of_the_runner(corner: Sandbox, engine: Pri
             engine.docker("update", "--restart=no", "staging-b-1", "staging-c-1", "staging-d-1")
         kill_together(run.process.pid)
         run.ended(within=60)
-        wait_for(lambda: not corner.alive(), within=400, what="the watchdog gives up")
+        corner.wait_for_watchdog(attempts=1)
         statuses = [engine.inspect(f"staging-{name}-1")["State"]["Status"] for name in "abcd"]
         assert statuses == ["running", "exited", "paused", "running"]
         assert run_recover(run)[0] == 0
@@ -137,47 +157,39 @@ def test_a_stop_is_kept_after_a_crash_of_the_runner(corner: Sandbox, engine: Pri
         "pause, with: {arguments: '^(busybox )?sleep 777'}",
     ],
 )
-def test_a_revert_keeps_the_stop_of_its_target(corner: Sandbox, engine: PrivateEngine, fault: str) -> None:
+def test_a_revert_keeps_the_stop_of_its_target(corner: ForkingSandbox, engine: PrivateEngine, fault: str) -> None:
     """These reverts would start a target that the fault had made exit."""
     service = shell_service("busybox sleep 777 & true")
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {service}}}") as compose:
-        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}", "{recover: answers, within: 3s}")
+        write_scenario(
+            corner.folder,
+            f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}",
+            "{recover: answers, within: 3s}",
+            rollback=BRIEF,
+        )
         run = corner.run("trial")
         wait_for_event(run, ev.FaultInjected)
         run_checked(*compose, "stop", "-t0")
         assert run.ended(within=180) == 3, run.said()
-        wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
+        corner.wait_for_watchdog(attempts=1)
         assert engine.inspect("staging-a-1")["State"]["Status"] == "exited"
-        assert run_recover(run)[0] == 0
-
-
-def test_a_sidecar_that_the_owner_stopped_is_not_reattached(corner: Sandbox, engine: PrivateEngine) -> None:
-    """Its exit code is the same as if it had died with its member."""
-    sidecar = shell_service("true", "network_mode: 'service:a'")
-    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, side: {sidecar}}}"):
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 6s}", "{recover: answers, within: 5s}")
-        run = corner.run("trial")
-        wait_for_event(run, ev.FaultInjected)
-        engine.docker("kill", "staging-side-1")
-        assert run.ended(within=180) == 3, run.said()
-        wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
-        assert engine.inspect("staging-side-1")["State"]["Status"] == "exited"
-        engine.docker("start", "staging-side-1")
         assert run_recover(run)[0] == 0
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("words", ["stop", "stop -t0", "kill --signal=INT"])
-def test_a_stop_during_the_targets_shutdown_is_kept(corner: Sandbox, engine: PrivateEngine, words: str) -> None:
+def test_a_stop_during_the_targets_shutdown_is_kept(corner: ForkingSandbox, engine: PrivateEngine, words: str) -> None:
     """The owner's signal follows that of the fault."""
     slow = shell_service("trap 'touch /draining; sleep 6; exit' TERM")
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {slow}}}") as compose:
-        write_scenario(corner.folder, "{fault: stop, target: {names: [a]}, hold: 2s}", "{recover: answers, within: 3s}")
+        write_scenario(
+            corner.folder, "{fault: stop, target: {names: [a]}, hold: 2s}", "{recover: answers, within: 3s}", rollback=BRIEF
+        )
         run = corner.run("trial")
-        wait_for(lambda: "draining" in engine.docker("diff", "staging-a-1"), within=120, what="the signal arrives")
+        eventually(lambda: "draining" in engine.docker("diff", "staging-a-1"), within=120, what="the signal arrives")
         run_checked(*compose, *words.split())
         assert run.ended(within=180) == 3, run.said()
-        wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
+        corner.wait_for_watchdog(attempts=1)
         assert engine.inspect("staging-a-1")["State"]["Status"] == "exited"
         assert run_recover(run)[0] == 0
 
@@ -188,7 +200,7 @@ def test_a_stop_during_the_targets_shutdown_is_kept(corner: Sandbox, engine: Pri
     [("pause", "pause", "b"), ("pause", "stop", "b"), ("pause", "", "b"), ("kill", "", "a"), ("pause", "pause", "")],
 )
 def test_recover_waits_for_a_new_health_check(
-    corner: Sandbox, engine: PrivateEngine, fault: str, action: str, broken: str
+    corner: ForkingSandbox, engine: PrivateEngine, fault: str, action: str, broken: str
 ) -> None:
     """Docker's status is outdated when the rollback ends, and the environment's own readiness check passes."""
     service = shell_service("true", "healthcheck: {test: [CMD, busybox, test, '!', -e, /sick], interval: 8s, retries: 2}")
@@ -198,7 +210,7 @@ def test_recover_waits_for_a_new_health_check(
 
     with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {service}, b: {service}}}"):
         write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 60s}}", RECOVERS)
-        wait_for(lambda: not unhealthy(), within=60, what="the first checks pass")
+        eventually(lambda: not unhealthy(), within=60, what="the first checks pass")
         run = corner.run("trial")
         wait_for_event(run, ev.EffectObserved)
         kill_together(run.process.pid, run.watchdog)
@@ -216,9 +228,11 @@ def test_recover_waits_for_a_new_health_check(
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("fault", "actions"),
-    [("pause", ""), ("pause", "unpause pause"), ("pause", "unpause pause unpause pause"), ("kill", "start kill")],
+    [("pause", "unpause pause"), ("pause", ""), ("pause", "unpause pause unpause pause"), ("kill", "start kill")],
 )
-def test_a_briefly_interrupted_fault_gives_no_pass(corner: Sandbox, engine: PrivateEngine, fault: str, actions: str) -> None:
+def test_a_briefly_interrupted_fault_gives_no_pass(
+    corner: ForkingSandbox, engine: PrivateEngine, fault: str, actions: str
+) -> None:
     """The interruption comes right after the injection, and can fit between two observations."""
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}}}"):
         write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 6s}}", RECOVERS)
@@ -229,12 +243,12 @@ def test_a_briefly_interrupted_fault_gives_no_pass(corner: Sandbox, engine: Priv
         assert (run.ended(within=180) == 0) == (not actions), run.said()
         assert any(one.outside_at for _, one in run.record().of(ev.ProblemNoted)) == bool(actions)
         assert corner.command("recover", "mesh", "--wait=2m", within=240)[0] == 0
-        wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")
+        corner.wait_for_watchdog()
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("command", ["pause a", "pause b", "kill a", "kill other", ""])
-def test_a_change_after_the_verification_is_not_clean(corner: Sandbox, engine: PrivateEngine, command: str) -> None:
+def test_a_change_after_the_verification_is_not_clean(corner: ForkingSandbox, engine: PrivateEngine, command: str) -> None:
     """A slow probe keeps the run going after its verification. The owner's change is reported and kept."""
     member = shell_service("(busybox nc -ll -p 8081 -e busybox sleep 5 &)")
     services = f"services: {{a: {member}, b: {member}, other: {IDLE}}}"
@@ -253,7 +267,7 @@ def test_a_change_after_the_verification_is_not_clean(corner: Sandbox, engine: P
             assert engine.inspect(f"staging-{service}-1")["State"]["Status"] != "running"
             engine.docker("unpause" if action == "pause" else "start", f"staging-{service}-1")
         assert corner.command("recover", "mesh", "--wait=2m", within=240)[0] == 0
-        wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")
+        corner.wait_for_watchdog()
 
 
 @pytest.mark.sample(1)
@@ -262,7 +276,7 @@ def test_a_change_after_the_verification_is_not_clean(corner: Sandbox, engine: P
     [("pause", signal.SIGTERM, "a"), ("kill", signal.SIGINT, "a"), ("pause", signal.SIGHUP, "b"), ("pause", signal.SIGINT, "")],
 )
 def test_an_interrupted_run_waits_for_health_checks(
-    corner: Sandbox, engine: PrivateEngine, fault: str, number: int, broken: str
+    corner: ForkingSandbox, engine: PrivateEngine, fault: str, number: int, broken: str
 ) -> None:
     """Only Docker's check shows the damage. After the owner's repair, ``recover`` waits for the restarted container's check."""
     service = shell_service("true", "healthcheck: {test: [CMD, busybox, test, '!', -e, /sick], interval: 6s, retries: 2}")
@@ -279,15 +293,15 @@ def test_an_interrupted_run_waits_for_health_checks(
             engine.docker("exec", f"staging-{broken}-1", "busybox", "rm", "/sick")
             engine.docker("restart", "-t0", f"staging-{broken}-1")
         assert corner.command("recover", "mesh", "--wait=2m", within=240)[0] == 0
-        wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")
+        corner.wait_for_watchdog()
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("attempts", [0, 1, 2])
-def test_a_run_that_the_watchdog_has_closed_stays_closed(corner: Sandbox, engine: PrivateEngine, attempts: int) -> None:
+@pytest.mark.parametrize("attempts", [1, 0, 2])
+def test_a_run_that_the_watchdog_has_closed_stays_closed(corner: ForkingSandbox, engine: PrivateEngine, attempts: int) -> None:
     """Failed attempts of ``recover`` leave a dirty journal, which must not be compared with the owner's later changes."""
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, other: {IDLE}}}"):
-        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 3s}", RECOVERS)
+        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 3s}", RECOVERS, rollback=BRIEF)
         run = corner.run("trial")
         wait_for_event(run, ev.EffectObserved)
         engine.docker("kill", "staging-other-1")
@@ -295,12 +309,14 @@ def test_a_run_that_the_watchdog_has_closed_stays_closed(corner: Sandbox, engine
         for _ in range(attempts):
             assert corner.command("recover", str(run.out), "--wait=2m", within=240)[0] == 3
         engine.docker("start", "staging-other-1")
-        wait_for(lambda: not corner.alive(), within=120, what="the watchdog exits")
-        engine.docker("kill", "staging-other-1")
-        assert corner.command("recover", str(run.out), within=240)[0] == 0
+        corner.wait_for_watchdog()
+        engine.docker("kill", "staging-other-1", "staging-a-1")
+        for target in (run.out, run.folder, "mesh"):
+            assert corner.command("recover", str(target), within=240)[0] == 0
+            assert engine.inspect("staging-a-1")["State"]["Status"] == "exited"
 
 
-def test_a_run_that_was_recovered_without_its_journal_stays_closed(corner: Sandbox, engine: PrivateEngine) -> None:
+def test_a_run_that_was_recovered_without_its_journal_stays_closed(corner: ForkingSandbox, engine: PrivateEngine) -> None:
     """The journal turns up after the owner has stopped the run's target."""
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}}}"):
         write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 60s}", RECOVERS)
@@ -315,7 +331,7 @@ def test_a_run_that_was_recovered_without_its_journal_stays_closed(corner: Sandb
         assert engine.inspect("staging-a-1")["State"]["Status"] == "exited"
 
 
-def test_a_run_that_a_guard_rail_aborts_waits_for_health_checks(corner: Sandbox, engine: PrivateEngine) -> None:
+def test_a_run_that_a_guard_rail_aborts_waits_for_health_checks(corner: ForkingSandbox, engine: PrivateEngine) -> None:
     """Docker reports the damage only after the rollback."""
     service = shell_service("true", "healthcheck: {test: [CMD, busybox, test, '!', -e, /sick], interval: 6s, retries: 2}")
     with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {service}}}") as compose:
@@ -328,4 +344,4 @@ def test_a_run_that_a_guard_rail_aborts_waits_for_health_checks(corner: Sandbox,
         engine.docker("exec", "staging-b-1", "busybox", "touch", "/sick")
         assert (run.ended(within=180), "guard rail" in run.said()) == (3, True), run.said()
         engine.docker("exec", "staging-b-1", "busybox", "rm", "/sick")
-        wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")
+        corner.wait_for_watchdog()

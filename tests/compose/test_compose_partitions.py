@@ -8,9 +8,10 @@ import pytest
 from meshkit_chaos.faults import Kill, LinkPolicy, Start, Unshape
 from meshkit_chaos.slo import Ratio
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.environments.compose.compose_crashes_setup import wait_for_event
+from tests.support.environments.compose.compose_runs import ForkingSandbox, wait_for_event
 from tests.support.environments.compose.private_docker_engine import PrivateEngine, run_checked
 from tests.support.environments.compose.small_compose_project import (
+    RECOVERS,
     STAGING,
     deployed,
     mesh_of,
@@ -21,11 +22,11 @@ from tests.support.environments.compose.small_compose_project import (
     write_project,
     write_scenario,
 )
-from tests.support.lab.lab_runs import Sandbox, wait_for
+from tests.support.environments.polling import eventually
 
 pytestmark = pytest.mark.usefixtures("engine")
 
-PEER = '  peer: {probe: {http: {url: "http://${member.host}:8080/peer"}, every: 300ms, timeout: 2s, need: all}}'
+PEER = '  peer: {probe: {http: {url: "http://${member.host}:8080/peer"}, every: 500ms, timeout: 2s, need: all}}'
 STAYS = "{stay: peer, during: hold, tolerate: 0s}"
 REACHED = shell_service("touch /etc/peer")
 
@@ -41,12 +42,12 @@ def pings_received(engine: PrivateEngine, service: str) -> int:
     return int(dict(zip(names.split(), values.split(), strict=True))["InEchos"])
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("parameters", "code"),
-    [("links: everyone", 1), pytest.param("links: everyone, way: in", 1, marks=pytest.mark.nightly), ("links: members", 0)],
+    [("links: members", 0), ("links: everyone", 1), ("links: everyone, way: in", 1)],
 )
-def test_a_proxy_is_cut_off_or_named(corner: Sandbox, parameters: str, code: int) -> None:
+def test_a_proxy_is_cut_off_or_named(corner: ForkingSandbox, parameters: str, code: int) -> None:
     """`everyone` cuts off a service that the environment file does not list. Otherwise the summary names that service."""
     relay = shell_service("nc -ll -p 9001 -e busybox nc b 8080")
     write_project(corner.folder, mesh_of("[a, b]"), f"services: {{a: {polling('relay:9001')}, b: {REACHED}, relay: {relay}}}")
@@ -57,7 +58,7 @@ def test_a_proxy_is_cut_off_or_named(corner: Sandbox, parameters: str, code: int
     assert ("relay had no links cut" in (run.out / "summary.md").read_text()) == (code == 0)
 
 
-def test_traffic_through_a_host_port_works_but_gives_no_pass(corner: Sandbox) -> None:
+def test_traffic_through_a_host_port_works_but_gives_no_pass(corner: ForkingSandbox) -> None:
     """The port keeps its number, and packets that go around the partition make the run invalid."""
     a = polling("host.docker.internal:28082", "extra_hosts: ['host.docker.internal:host-gateway']")
     b = shell_service("touch /etc/peer", "ports: ['28082:8080']")
@@ -83,7 +84,7 @@ def test_no_packet_gets_through_while_either_end_restarts(tmp_path: Path, engine
 
     async def work() -> None:
         async with deployed(tmp_path, mesh_of("[node-1, node-2]"), compose) as mesh:
-            wait_for(lambda: pings_received(engine, "node-2"), within=30, what="pings arrive")
+            eventually(lambda: pings_received(engine, "node-2"), within=30, what="pings arrive")
             await mesh.pull(shape_link(policy))
             for calls in (
                 (Kill("node-2"), Start("node-2")),
@@ -94,7 +95,7 @@ def test_no_packet_gets_through_while_either_end_restarts(tmp_path: Path, engine
                 assert (pings_received(engine, "node-2"), (await mesh.observe())["node-1"].layers) == (0, ("trial",))
             engine.docker("restart", engine.container("node-2"))
             if not policy.cut:
-                wait_for(lambda: pings_received(engine, "node-2"), within=30, what="pings get through")
+                eventually(lambda: pings_received(engine, "node-2"), within=30, what="pings get through")
             (layer,) = (await mesh.observe())["node-1"].layers
             assert (pings_received(engine, "node-2") == 0) == (layer == "trial") == policy.cut
             engine.docker("restart", "-t0", engine.container("node-1"), engine.container("node-2"))
@@ -128,7 +129,7 @@ def test_a_cut_leaves_the_members_own_queue_alone(tmp_path: Path, engine: Privat
         pytest.param("always", "", 1, marks=pytest.mark.nightly),
     ],
 )
-def test_a_member_may_fence_itself(corner: Sandbox, restart: str, may_exit: str, code: int) -> None:
+def test_a_member_may_fence_itself(corner: ForkingSandbox, restart: str, may_exit: str, code: int) -> None:
     """With `may_exit`, the run passes whether Docker or the revert starts the member again."""
     ping = "ping -c1 -W2 b >/dev/null"
     a = shell_service(
@@ -136,7 +137,7 @@ def test_a_member_may_fence_itself(corner: Sandbox, restart: str, may_exit: str,
     )
     write_project(corner.folder, mesh_of("[a, b]"), f"services: {{a: {a}, b: {REACHED}}}")
     step = f"{{fault: partition, target: {{names: [a]}}, hold: 7s, {may_exit}}}"
-    write_scenario(corner.folder, step, "{recover: answers, within: 20s, settle: 1s}")
+    write_scenario(corner.folder, step, RECOVERS)
     run = corner.run("trial")
     assert run.ended(within=180) == code, run.said()
     assert "service a: it exited once with code 9" in run.said()
@@ -144,7 +145,7 @@ def test_a_member_may_fence_itself(corner: Sandbox, restart: str, may_exit: str,
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("command", ["run --rm -T job", "start job", ""], ids=["one-off", "stopped job", "earlier one-off"])
-def test_everyone_includes_one_off_containers(corner: Sandbox, engine: PrivateEngine, command: str) -> None:
+def test_everyone_includes_one_off_containers(corner: ForkingSandbox, engine: PrivateEngine, command: str) -> None:
     """A container that exists at the injection is cut off. A brief one during the hold makes the run invalid."""
     calls = "while sleep 0.3; do timeout 1 nc a 8080 </dev/null || echo blocked; done"
     text = f"services: {{a: {shell_service('true')}, b: {shell_service('true')}, job: {shell_service('exit 0')}}}"
@@ -164,7 +165,6 @@ def test_everyone_includes_one_off_containers(corner: Sandbox, engine: PrivateEn
 
 
 @pytest.mark.sample(1)
-@pytest.mark.usefixtures("engine")
 @pytest.mark.parametrize(
     ("fault", "keys"),
     [
@@ -182,7 +182,7 @@ def test_the_only_member_can_be_cut_off_from_unlisted_services(corner, fault, ke
         corner.folder, mesh_of("[a]"), f"services: {{a: {shell_service(loop)}, store: {shell_service('true')}, {offline}}}"
     )
     step = f"{{fault: {fault}, target: {{names: [a]}}, hold: 6s}}"
-    probe = "  stored: {probe: {http: {url: 'http://a:8080/ok'}, timeout: 1s}}"
+    probe = "  stored: {probe: {http: {url: 'http://a:8080/ok'}, every: 500ms, timeout: 1s}}"
     write_scenario(corner.folder, step, "{stay: stored, during: hold, tolerate: 1s}", more=probe)
     run = corner.run("trial")
     assert run.ended(within=180) == 1, run.said()

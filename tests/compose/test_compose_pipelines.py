@@ -1,7 +1,6 @@
 """Tests for the pipelines that ``pipelines init`` writes for a Compose project, run by ``act`` on a real Engine."""
 
 import contextlib
-import os
 import sys
 from pathlib import Path
 
@@ -17,9 +16,7 @@ WORKFLOWS = [("schedule", "chaos-nightly"), ("workflow_dispatch", "chaos-on-dema
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize(
-    ("event", "workflow"), WORKFLOWS if os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all" else WORKFLOWS[:1]
-)
+@pytest.mark.parametrize(("event", "workflow"), WORKFLOWS)
 def test_generated_pipeline_runs_unedited(tmp_path: Path, engine: PrivateEngine, event: str, workflow: str) -> None:
     """The generated pipeline passes on a CI runner that has only Docker and this tool."""
     programs = Path(sys.executable).parent

@@ -1,15 +1,11 @@
-"""Compose environments on real Podman: the imported tests, which otherwise run on Docker, and what only Podman does."""
-
-import asyncio
-from collections.abc import Iterator
+"""What only Podman does. Other tests run on Podman too, with ``on_both_engines``."""
 
 import pytest
 
-from tests.compose import test_compose_conformance as conformance
-from tests.compose import test_compose_process_faults as process_faults
-from tests.support.environments.compose.private_podman import PrivatePodman
+from tests.support.environments.compose.compose_fixtures import on_podman
 from tests.support.environments.compose.small_compose_project import (
     MESH,
+    RECOVERS,
     STAGING,
     mesh_of,
     running_project,
@@ -17,34 +13,11 @@ from tests.support.environments.compose.small_compose_project import (
     write_project,
     write_scenario,
 )
-from tests.support.lab.lab_runs import wait_for
+from tests.support.environments.polling import eventually
 
-pytestmark = pytest.mark.usefixtures("engine")
+pytestmark = on_podman
 
-RECOVERS = "{recover: answers, within: 20s, settle: 1s}"
 CRASH = "{fault: kill, target: {names: [a]}, hold: 3s}"
-
-globals().update({name: test for name, test in vars(process_faults).items() if name.startswith("test_")})
-
-
-@pytest.fixture(scope="module")
-def started_engine() -> Iterator[PrivatePodman]:
-    with PrivatePodman.started() as engine:
-        yield engine
-
-
-@pytest.mark.sample(1)
-@pytest.mark.parametrize(("mesh", "code"), [(STAGING, 3), (MESH, 2)], ids=["keeps-crashing", "copy"])
-def test_a_process_that_does_not_stay_up_is_found(engine, corner, mesh, code):
-    """This leaves out the supervisor that gives up after six seconds, because the fault itself can take longer on Podman."""
-    process_faults.test_a_process_that_does_not_stay_up_is_found(engine, corner, "kill", "while :", mesh, code)
-
-
-@pytest.mark.timeout(1800)
-def test_faults_pass_conformance_checks(tmp_path):
-    """These are the faults on a whole container."""
-    faults = ["pause", "kill", "stop", "restart", "rolling-restart"]
-    asyncio.run(conformance.run_conformance_checks(tmp_path, faults, links=False))
 
 
 def test_a_running_project_is_clean_although_its_member_has_a_new_address(engine, corner):
@@ -62,9 +35,9 @@ def test_a_stop_from_outside_is_no_failure_of_the_system(engine, corner):
     """Podman logs no signal for `docker stop`."""
     services = f"services: {{a: {shell_service('true')}, b: {shell_service('true')}}}"
     with running_project(corner.folder, mesh_of("[a, b]", STAGING), services):
-        write_scenario(corner.folder, CRASH.replace("3s", "15s"), RECOVERS)
+        write_scenario(corner.folder, CRASH.replace("3s", "10s"), RECOVERS, rollback="within: 5s")
         run = corner.run("trial")
-        wait_for(lambda: not engine.inspect("staging-a-1")["State"]["Running"], within=120, what="the fault")
+        eventually(lambda: not engine.inspect("staging-a-1")["State"]["Running"], within=120, what="the fault")
         engine.docker("stop", "staging-b-1")
         assert (run.ended(within=180) in {2, 3}, "not by a built-in fault" in run.said()) == (True, True), run.said()
 

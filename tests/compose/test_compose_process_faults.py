@@ -8,6 +8,8 @@ from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.environments.kinds.compose.faults.processes import ContainerProcessTable
 from meshkit_chaos.faults import Impose, Lift, ProcessHit
 from meshkit_chaos.slo import Duration
+from tests.support.environments.compose.compose_fixtures import on_both_engines
+from tests.support.environments.compose.private_podman import PrivatePodman
 from tests.support.environments.compose.small_compose_project import (
     MESH,
     STAGING,
@@ -19,10 +21,10 @@ from tests.support.environments.compose.small_compose_project import (
     write_scenario,
 )
 
-pytestmark = pytest.mark.usefixtures("engine")
+pytestmark = [pytest.mark.usefixtures("engine"), on_both_engines]
 
 SERVICE = "{image: local/busybox, restart: always, command: [busybox, sh, -c, 'sleep 3; httpd -f -p 8080 -h /etc; exit 1']}"
-ANY = '  served: {probe: {http: {url: "http://${member.host}:8080/hostname"}, every: 250ms, timeout: 1s, need: any}}'
+ANY = '  served: {probe: {http: {url: "http://${member.host}:8080/hostname"}, every: 500ms, timeout: 1s, need: any}}'
 
 
 @pytest.mark.sample(1)
@@ -127,6 +129,8 @@ def test_a_measurement_during_the_revert_leaves_no_helper(tmp_path, engine, monk
 )
 def test_a_process_that_does_not_stay_up_is_found(engine, corner, fault, loop, mesh, code):
     """A stale lock makes each new worker exit after two seconds. A restart of the container removes the lock."""
+    if loop.startswith("for") and isinstance(engine, PrivatePodman):
+        loop = "for _ in $(seq 10)"  # the fault itself takes longer there
     worker = "busybox sh -c 'mkdir /lock && exec busybox sleep 999; exec busybox sleep 2'"
     a = shell_service(f"busybox rmdir /lock; ({loop}; do {worker}; done) & true")
     with running_project(corner.folder, mesh_of("[a]", mesh), f"services: {{a: {a}}}"):

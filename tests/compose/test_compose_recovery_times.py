@@ -5,6 +5,7 @@ import json
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
+from tests.support.environments.compose.compose_runs import ForkingSandbox
 from tests.support.environments.compose.private_docker_engine import PrivateEngine, run_checked
 from tests.support.environments.compose.small_compose_project import (
     STAGING,
@@ -14,7 +15,7 @@ from tests.support.environments.compose.small_compose_project import (
     write_project,
     write_scenario,
 )
-from tests.support.lab.lab_runs import Sandbox, wait_for
+from tests.support.environments.polling import eventually
 
 SLOW = json.dumps(
     {
@@ -33,7 +34,7 @@ STEPS = {
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("steps", STEPS)
-def test_a_slow_member_that_starts_first_prevents_a_pass(corner: Sandbox, engine: PrivateEngine, steps: str) -> None:
+def test_a_slow_member_that_starts_first_prevents_a_pass(corner: ForkingSandbox, engine: PrivateEngine, steps: str) -> None:
     """All targets are down together, and the six seconds of the first one count against a limit just below that."""
     services = f"services: {{a: {SLOW}, b: {shell_service('true')}, c: {shell_service('true')}}}"
     with running_project(corner.folder, mesh_of("[a, b, c]", STAGING), services):
@@ -48,7 +49,7 @@ def test_a_slow_member_that_starts_first_prevents_a_pass(corner: Sandbox, engine
 @pytest.mark.sample(1)
 @pytest.mark.usefixtures("engine")
 @pytest.mark.parametrize(("fault", "delay", "code"), [("kill", 10, 1), ("stop", 10, 1), ("kill", 0, 0), ("pause", 10, 0)])
-def test_the_delay_of_a_supervisor_counts_as_recovery_time(corner: Sandbox, fault: str, delay: int, code: int) -> None:
+def test_the_delay_of_a_supervisor_counts_as_recovery_time(corner: ForkingSandbox, fault: str, delay: int, code: int) -> None:
     """The revert waits for the supervisor, but starts nothing itself."""
     script = f"while :; do busybox httpd -f -p 8080 -h /etc; sleep {delay}; done"
     member = json.dumps(json.loads(SLOW) | {"command": ["busybox", "sh", "-c", script]})
@@ -59,7 +60,9 @@ def test_the_delay_of_a_supervisor_counts_as_recovery_time(corner: Sandbox, faul
     assert run.ended(within=180) == code, run.said()
 
 
-def test_an_oom_kill_with_a_quick_restart_shows_that_the_limit_was_reached(corner: Sandbox, engine: PrivateEngine) -> None:
+def test_an_oom_kill_with_a_quick_restart_shows_that_the_limit_was_reached(
+    corner: ForkingSandbox, engine: PrivateEngine
+) -> None:
     """The member needs the memory only once, and the restart resets its counters."""
     script = "until rm /etc/grow; do sleep 0.2; done; exec dd if=/dev/zero of=/dev/null bs=200M count=1"
     with running_project(
@@ -68,7 +71,7 @@ def test_an_oom_kill_with_a_quick_restart_shows_that_the_limit_was_reached(corne
         step = "{fault: memory-pressure, target: {count: 1}, with: {left: 24mb}, hold: 8s}"
         write_scenario(corner.folder, step, "{recover: answers, within: 4s, settle: 1s, disturbance: optional}")
         run = corner.run("trial")
-        wait_for(lambda: engine.inspect("staging-a-1")["HostConfig"]["Memory"], within=90, what="the limit is set")
+        eventually(lambda: engine.inspect("staging-a-1")["HostConfig"]["Memory"], within=90, what="the limit is set")
         run_checked("docker", "exec", "--detach", "staging-a-1", "busybox", "touch", "/etc/grow")
         assert run.ended(within=180) == 0, run.said()
         assert engine.inspect("staging-a-1")["RestartCount"] == 1
@@ -94,8 +97,7 @@ def test_verified_indicators_must_be_good_together(corner, resync: str, code: in
         "{fault: kill, target: {names: [a]}, hold: 3s}",
         "{recover: answers, within: 4s, settle: 1s}",
         more=probes,
+        rollback="within: 20s, verify: [kept, synced]",
     )
-    file = corner.folder / "chaos-scenarios.yaml"
-    file.write_text(file.read_text().replace("{within: 20s}", "{within: 20s, verify: [kept, synced]}"))
     run = corner.run("trial")
     assert (run.ended(within=180), "kept had not recovered" in run.printed()) == (code, bool(code)), run.said()

@@ -6,20 +6,18 @@ import subprocess
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.environments.compose.compose_crashes_setup import wait_for_event
+from tests.support.environments.compose.compose_runs import ForkingSandbox, wait_for_event
 from tests.support.environments.compose.private_docker_engine import PrivateEngine
 from tests.support.environments.compose.small_compose_project import (
+    RECOVERS,
     STAGING,
     mesh_of,
     running_project,
     shell_service,
     write_scenario,
 )
-from tests.support.lab.lab_runs import Sandbox
 
 pytestmark = pytest.mark.usefixtures("engine")
-
-RECOVERS = "{recover: answers, within: 20s, settle: 1s}"
 
 
 @pytest.mark.sample(1)
@@ -39,7 +37,7 @@ def test_a_sidecar_job_that_completes_during_a_fault_runs_once(corner, engine, f
     }
     compose = f"services: {{a: {shell_service('true', 'ipc: shareable')}, {json.dumps(services)[1:]}"
     with running_project(corner.folder, mesh_of("[a]", STAGING), compose):
-        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}", RECOVERS)
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}", RECOVERS, rollback="within: 5s")
         run = corner.run("trial")
         wait_for_event(run, ev.FaultInjected)
         for name in sidecars:
@@ -50,7 +48,7 @@ def test_a_sidecar_job_that_completes_during_a_fault_runs_once(corner, engine, f
             assert engine.docker("logs", f"staging-{name}-1").count("began") == starts, name
 
 
-def test_every_mount_that_a_restart_empties_is_named(corner: Sandbox, engine: PrivateEngine) -> None:
+def test_every_mount_that_a_restart_empties_is_named(corner: ForkingSandbox, engine: PrivateEngine) -> None:
     """The warnings agree with the files that are really gone, also in a sidecar."""
     mounts = "volumes: ['ram:/named', 'fixed:/ramfs', 'disk:/disk', {type: tmpfs, target: /long}]"
     compose = f"""
@@ -105,12 +103,3 @@ volumes:
         assert (run.ended(within=180), "has changed since" in run.said()) == (code, changed), run.said()
         untouched = engine.inspect("staging-a-1")["State"]["StartedAt"] == before
         assert untouched == bool(code)
-
-
-def test_plan_names_the_cpu_limit_that_docker_cannot_unset(corner: Sandbox) -> None:
-    """A member with a limit of its own gets exactly that limit back."""
-    compose = f"services: {{a: {shell_service('true', 'cpus: 1')}, b: {shell_service('true', 'mem_limit: 64m')}}}"
-    with running_project(corner.folder, mesh_of("[a, b]", STAGING), compose):
-        write_scenario(corner.folder, "{fault: cpu-pressure, with: {share: 5%}, target: {count: 1}, hold: 4s}", RECOVERS)
-        printed = corner.command("plan", "--format=json")[1]
-        assert (printed.count("cannot unset"), "limit, so b may keep" in printed) == (1, True), printed

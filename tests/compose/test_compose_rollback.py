@@ -9,11 +9,13 @@ import pytest
 from meshkit_chaos.faults import CpuLimit, Impose, Kill, Lift, MemoryLimit, Start, Stop, condition_name
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.environments.compose.compose_crashes_setup import kill_together, run_recover, wait_for_event
-from tests.support.environments.compose.compose_rollback_setup import CRASHES_ON_REQUEST, IDLE, RECOVERS
+from tests.support.environments.compose.compose_runs import ForkingSandbox, kill_together, run_recover, wait_for_event
 from tests.support.environments.compose.private_docker_engine import PrivateEngine, run_checked
 from tests.support.environments.compose.small_compose_project import (
+    CRASHES_ON_REQUEST,
+    IDLE,
     MESH,
+    RECOVERS,
     STAGING,
     deployed,
     mesh_of,
@@ -22,7 +24,7 @@ from tests.support.environments.compose.small_compose_project import (
     write_project,
     write_scenario,
 )
-from tests.support.lab.lab_runs import Sandbox, wait_for
+from tests.support.environments.polling import eventually
 
 pytestmark = pytest.mark.usefixtures("engine")
 CHECKED = shell_service("true", "healthcheck: {test: [CMD, busybox, test, '!', -e, /sick], interval: 1s, retries: 1}")
@@ -34,21 +36,9 @@ def addresses(engine: PrivateEngine, *services: str) -> list[str]:
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("mesh", [STAGING, pytest.param(MESH, marks=pytest.mark.nightly)], ids=["running", "own"])
-def test_stop_waits_for_the_grace_period(corner: Sandbox, mesh: str) -> None:
-    """A member that drains for longer than Docker's default of ten seconds passes."""
-    slow = shell_service("trap 'sleep 13; exit 0' TERM", "stop_grace_period: 1m30s")
-    with running_project(corner.folder, mesh_of("[a]", mesh), f"services: {{a: {slow}}}"):
-        write_scenario(corner.folder, "{fault: stop, target: {names: [a]}, hold: 1s}", RECOVERS)
-        run = corner.run("trial")
-        assert run.ended(within=180) == 0, run.said()
-        assert run.record().started.plan.environment.stop_within == Duration.parse("90s")
-
-
-@pytest.mark.sample(1)
 @pytest.mark.parametrize("runner_dies", [False, True])
 def test_an_ignored_stop_signal_leaves_the_restart_policy_working(
-    corner: Sandbox, engine: PrivateEngine, runner_dies: bool
+    corner: ForkingSandbox, engine: PrivateEngine, runner_dies: bool
 ) -> None:
     """After the rollback, Docker restarts the member when it crashes."""
     deaf = shell_service(f"trap 'touch /signalled' TERM; {CRASHES_ON_REQUEST}", "restart: always", "stop_grace_period: 3s")
@@ -56,15 +46,15 @@ def test_an_ignored_stop_signal_leaves_the_restart_policy_working(
         write_scenario(corner.folder, "{fault: stop, target: {names: [a]}, hold: 1s}", RECOVERS)
         run = corner.run("trial")
         if runner_dies:
-            wait_for(lambda: "signalled" in engine.docker("diff", "staging-a-1"), within=120, what="the signal arrives")
+            eventually(lambda: "signalled" in engine.docker("diff", "staging-a-1"), within=120, what="the signal arrives")
             kill_together(run.process.pid, run.watchdog)
         assert run.ended(within=180) == (-9 if runner_dies else 2), run.said()
         assert run_recover(run)[0] == 0
         engine.docker("exec", "--detach", "staging-a-1", "busybox", "touch", "/crash")
-        wait_for(lambda: engine.inspect("staging-a-1")["RestartCount"] == 1, within=60, what="Docker restarts the member")
+        eventually(lambda: engine.inspect("staging-a-1")["RestartCount"] == 1, within=60, what="Docker restarts the member")
 
 
-def test_sidecars_work_after_docker_has_restarted_their_member(corner: Sandbox, engine: PrivateEngine) -> None:
+def test_sidecars_work_after_docker_has_restarted_their_member(corner: ForkingSandbox, engine: PrivateEngine) -> None:
     """One sidecar lost its network and the other died. The run fails, because only its rollback repairs them."""
     compose = f"""
 services:
@@ -84,31 +74,33 @@ services:
         assert engine.shell("staging-debugger-1", "wget -qO- a:81/hostname")
 
 
-@pytest.mark.sample(1)
-@pytest.mark.parametrize("mesh", [STAGING, pytest.param(MESH, marks=pytest.mark.nightly)], ids=["running", "own"])
-def test_lifecycle_hooks_run_as_under_compose(corner: Sandbox, engine: PrivateEngine, mesh: str) -> None:
-    """A stop runs both hooks, and a kill only the one after the start."""
+@pytest.mark.sample("running")
+@pytest.mark.parametrize("mesh", [STAGING, MESH], ids=["running", "own"])
+def test_hooks_and_the_grace_period_work_as_under_compose(corner: ForkingSandbox, engine: PrivateEngine, mesh: str) -> None:
+    """A stop runs both hooks and waits longer than Docker's default of ten seconds. A kill runs only `post_start`."""
     hook = "[{command: [busybox, sh, -c, 'echo $$WORD >/proc/1/fd/1'], environment: {WORD: %s}}]"
-    node = shell_service("true", f"pre_stop: {hook % 'saved'}", f"post_start: {hook % 'configured'}", "scale: 2")
+    keys = (f"pre_stop: {hook % 'saved'}", f"post_start: {hook % 'configured'}", "scale: 2", "stop_grace_period: 1m30s")
+    node = shell_service("trap 'sleep 12; echo drained; exit 0' TERM", *keys)
     with running_project(corner.folder, mesh_of("{service: a, replicas: 2}", mesh), f"services: {{a: {node}}}"):
         steps = ", ".join(f"{{fault: {fault}, target: {{names: [a-2]}}, hold: 1s}}" for fault in ("stop", "kill"))
         write_scenario(corner.folder, steps, RECOVERS)
         run = corner.run("trial")
         assert run.ended(within=180) in {0, 2}, run.said()
         log = engine.docker("logs", "staging-a-2") if mesh == STAGING else (run.folder / "logs/a-2/a-2.log").read_text()
-        assert log.split() == ["configured", "saved", "configured", "configured"], run.said()
+        assert log.split() == ["configured", "saved", "drained", "configured", "configured"], run.said()
+        assert run.record().started.plan.environment.stop_within == Duration.parse("90s")
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("ports", "code", "warns"), [("28080-28089:8080", 3, True), ("8080", 0, True), ("28090:8080", 0, False)]
 )
-def test_a_host_port_that_changes_is_announced(corner: Sandbox, ports: str, code: int, warns: bool) -> None:
+def test_a_host_port_that_changes_is_announced(corner: ForkingSandbox, ports: str, code: int, warns: bool) -> None:
     """A port from a range is dirty, because clients rely on its number. A port without any number only gets the warning."""
     with running_project(
         corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {shell_service('true', f'ports: [{ports!r}]')}}}"
     ):
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 1s}", RECOVERS)
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 1s}", RECOVERS, rollback="within: 8s")
         assert ("new host ports" in corner.command("plan")[2]) == warns
         run = corner.run("trial")
         assert (run.ended(within=180), "new host ports" in run.said()) == (code, warns), run.said()
@@ -119,7 +111,7 @@ def test_a_host_port_that_changes_is_announced(corner: Sandbox, ports: str, code
     ("own_limit", "quota"), [("cpus: 0.5", "50000"), ("cpu_shares: 512", "-1"), ("cpu_quota: 70000", "70000")]
 )
 def test_a_cpu_limit_is_lifted_although_it_starves_the_health_check(
-    corner: Sandbox, engine: PrivateEngine, own_limit: str, quota: str
+    corner: ForkingSandbox, engine: PrivateEngine, own_limit: str, quota: str
 ) -> None:
     """Thirty busy processes share the quota with the health check, whose start blocks every update of the container."""
     check = "healthcheck: {test: [CMD, busybox, 'true'], interval: 1s}"
@@ -137,10 +129,10 @@ def test_a_cpu_limit_is_lifted_although_it_starves_the_health_check(
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
-    ("fault", "script", "code"), [("pause", "true", 0), ("kill", "true", 0), ("stop", "mkdir /once || touch /sick", 3)]
+    ("fault", "script", "code"), [("stop", "mkdir /once || touch /sick", 3), ("pause", "true", 0), ("kill", "true", 0)]
 )
 def test_the_run_waits_for_a_rare_health_check(
-    corner: Sandbox, engine: PrivateEngine, fault: str, script: str, code: int
+    corner: ForkingSandbox, engine: PrivateEngine, fault: str, script: str, code: int
 ) -> None:
     """The objective is decided long before Docker's next check."""
     check = "healthcheck: {test: [CMD, busybox, test, '!', -e, /sick], interval: 15s, retries: 1}"
@@ -149,11 +141,11 @@ def test_the_run_waits_for_a_rare_health_check(
         return engine.inspect("staging-a-1")["State"]["Health"]["Status"] == "healthy"
 
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {shell_service(script, check)}}}"):
-        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 3s}}", RECOVERS.replace("20s", "5s"))
-        wait_for(is_healthy, within=60, what="the first check passes")
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 3s}}", RECOVERS.replace("12s", "5s"))
+        eventually(is_healthy, within=60, what="the first check passes")
         run = corner.run("trial")
         assert (run.ended(within=180), is_healthy()) == (code, code == 0), run.said()
-        wait_for(lambda: not corner.alive(), within=180, what="the watchdog exits")
+        corner.wait_for_watchdog(attempts=0)
         assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
 
 
@@ -206,7 +198,7 @@ def test_shared_memory_is_reattached_and_a_foreign_sidecar_is_named(tmp_path: Pa
     asyncio.run(work())
 
 
-def test_a_redeployed_member_keeps_its_new_limit(corner: Sandbox, engine: PrivateEngine) -> None:
+def test_a_redeployed_member_keeps_its_new_limit(corner: ForkingSandbox, engine: PrivateEngine) -> None:
     """The revert does not write the old container's limit to the new one."""
     text = f"services: {{a: {shell_service('true', 'cpus: 0.5')}}}"
     with running_project(corner.folder, mesh_of("[a]", STAGING), text) as compose:
@@ -221,26 +213,10 @@ def test_a_redeployed_member_keeps_its_new_limit(corner: Sandbox, engine: Privat
         assert engine.inspect("staging-a-1")["HostConfig"]["NanoCpus"] == 750_000_000
 
 
-def test_a_recovered_run_is_not_rolled_back_again(corner: Sandbox, engine: PrivateEngine) -> None:
-    """The watchdog does not change a finished run's journal, which therefore still shows a dirty project."""
-    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, worker: {IDLE}}}") as compose:
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", RECOVERS)
-        run = corner.run("trial")
-        wait_for_event(run, ev.FaultInjected)
-        engine.docker("pause", "staging-worker-1")
-        assert run.ended(within=180) == 3
-        engine.docker("unpause", "staging-worker-1")
-        wait_for(lambda: not corner.alive(), within=120, what="the watchdog finds the project restored")
-        run_checked(*compose, "stop", "-t0")
-        for target in (run.out, *run.out.glob("runs/*/*"), "mesh"):
-            assert corner.command("recover", str(target), within=120)[0] == 0
-            assert engine.inspect("staging-a-1")["State"]["Status"] == "exited"
-
-
-def test_a_dirty_project_that_was_removed_can_be_forgotten(corner: Sandbox) -> None:
+def test_a_dirty_project_that_was_removed_can_be_forgotten(corner: ForkingSandbox) -> None:
     """The hint of `recover` works, and ends the watchdog."""
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}}}"):
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 10s}", RECOVERS)
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 10s}", RECOVERS, rollback="within: 5s")
         run = corner.run("trial")
         wait_for_event(run, ev.FaultInjected)
     assert run.ended(within=180) == 3, run.said()
@@ -249,7 +225,7 @@ def test_a_dirty_project_that_was_removed_can_be_forgotten(corner: Sandbox) -> N
         code, printed, said = corner.command("recover", target, "--accept", "--wait=2m", within=180)
         assert (code, f"remove {folder} " in printed + said) == (3, True), printed + said
     shutil.rmtree(folder)
-    wait_for(lambda: not corner.alive(), within=90, what="the watchdog exits")
+    corner.wait_for_watchdog()
 
 
 def test_members_get_their_addresses_back(tmp_path: Path, engine: PrivateEngine) -> None:
@@ -293,22 +269,25 @@ networks:
         ("kill staging-worker-1", "the service worker is no longer running"),
     ],
 )
-def test_any_change_in_the_engine_is_dirty(corner: Sandbox, engine: PrivateEngine, command: str, difference: str) -> None:
+def test_any_change_in_the_engine_is_dirty(
+    corner: ForkingSandbox, engine: PrivateEngine, command: str, difference: str
+) -> None:
     """`recover` names the change, and `--accept` keeps it."""
     with running_project(
         corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {CHECKED}, b: {IDLE}, worker: {CHECKED}}}"
     ):
         write_scenario(
-            corner.folder, "{fault: pause, target: {names: [b]}, hold: 3s}", "{recover: answers, within: 3s, settle: 1s}"
+            corner.folder,
+            "{fault: pause, target: {names: [b]}, hold: 3s}",
+            "{recover: answers, within: 3s, settle: 1s}",
+            rollback="within: 4s",
         )
-        file = corner.folder / "chaos-scenarios.yaml"
-        file.write_text(file.read_text().replace("{within: 20s}", "{within: 4s}"))
         run = corner.run("trial")
         wait_for_event(run, ev.FaultInjected)
         engine.docker(*command.split())
         assert run.ended(within=180) == 3, run.said()
         if "--restart" in command:
-            wait_for(lambda: not corner.alive(), within=180, what="the watchdog gives up")
+            corner.wait_for_watchdog()
         else:
             kill_together(run.watchdog)
         code, printed = run_recover(run)
@@ -318,7 +297,9 @@ def test_any_change_in_the_engine_is_dirty(corner: Sandbox, engine: PrivateEngin
         assert run_recover(run)[0] == 0  # the same rollback that a watchdog retries
 
 
-def test_a_persistent_environment_shows_usable_addresses_and_missing_containers(corner: Sandbox, engine: PrivateEngine) -> None:
+def test_a_persistent_environment_shows_usable_addresses_and_missing_containers(
+    corner: ForkingSandbox, engine: PrivateEngine
+) -> None:
     """The status has the container's own address, and a run names a container that was removed."""
     write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {IDLE}}}")
     write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 1s}", RECOVERS)
@@ -332,31 +313,39 @@ def test_a_persistent_environment_shows_usable_addresses_and_missing_containers(
     assert corner.command("env", "down", "mesh")[0] == 0
 
 
-def test_plan_warns_of_what_an_oom_kill_can_change(corner: Sandbox) -> None:
-    """Docker's own restart can change the address, and empties a tmpfs."""
-    service = shell_service("true", "restart: always", "tmpfs: /cache")
-    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {service}}}"):
+def test_plan_warns_of_what_a_resource_limit_can_change(corner: ForkingSandbox) -> None:
+    """Docker's restart after an OOM kill can change the address, and empties a tmpfs. Docker cannot unset a CPU limit."""
+    a, b = shell_service("true", "restart: always", "tmpfs: /cache", "cpus: 1"), shell_service("true", "mem_limit: 64m")
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {a}, b: {b}}}"):
         for fault, warns in (("memory-pressure, with: {left: 8mb}", True), ("pause", False)):
             write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 1s}}", RECOVERS)
             _, _, warnings = corner.command("plan")
             assert ("IP address" in warnings, "tmpfs" in warnings) == (warns, warns), warnings
+        write_scenario(corner.folder, "{fault: cpu-pressure, with: {share: 5%}, target: {count: 1}, hold: 4s}", RECOVERS)
+        printed = corner.command("plan", "--format=json")[1]
+        assert (printed.count("cannot unset"), "limit, so b may keep" in printed) == (1, True), printed
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("interval", "verify"), [("9s", ", verify: [answers]"), ("25s", ""), ("2s", ", verify: [answers]")])
-def test_a_bystander_that_the_fault_broke_is_dirty(corner: Sandbox, engine: PrivateEngine, interval: str, verify: str) -> None:
+def test_a_bystander_that_the_fault_broke_is_dirty(
+    corner: ForkingSandbox, engine: PrivateEngine, interval: str, verify: str
+) -> None:
     """It stops serving for good when it loses its peer, and Docker notices that only after the rollback's time limit."""
     check = f"healthcheck: {{test: [CMD, busybox, test, '!', -e, /sick], interval: {interval}, retries: 2}}"
     script = "sleep 4; while timeout 2 wget -qO- a:8080/hostname; do sleep 0.3; done; touch /sick; killall httpd"
     stack = f"services: {{a: {shell_service('true')}, b: {shell_service(script, check)}}}"
     with running_project(corner.folder, mesh_of("[a, b]", STAGING), stack):
-        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 5s}", RECOVERS.replace("20s", "2s"))
-        file = corner.folder / "chaos-scenarios.yaml"
-        file.write_text(file.read_text().replace("{within: 20s}", f"{{within: 3s{verify}}}"))
-        wait_for(
+        write_scenario(
+            corner.folder,
+            "{fault: pause, target: {names: [a]}, hold: 5s}",
+            RECOVERS.replace("12s", "2s"),
+            rollback=f"within: 3s{verify}",
+        )
+        eventually(
             lambda: engine.inspect("staging-b-1")["State"]["Health"]["Status"] == "healthy", within=60, what="b is healthy"
         )
         run = corner.run("trial")
         assert run.ended(within=180) == 3, run.said()
         engine.shell("staging-b-1", "rm /sick; httpd -p 8080 -h /etc")
-        wait_for(lambda: not corner.alive(), within=180, what="the watchdog exits")
+        corner.wait_for_watchdog()

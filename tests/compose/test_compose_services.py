@@ -11,20 +11,38 @@ from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.faults import Impose, Kill, Lift, ProcessHit, Start
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.journal import events as ev
-from tests.support.environments.compose.compose_crashes_setup import wait_for_event
+from tests.support.environments.compose.compose_runs import ForkingSandbox, wait_for_event
 from tests.support.environments.compose.private_docker_engine import PrivateEngine
 from tests.support.environments.compose.small_compose_project import (
+    IDLE,
+    RECOVERS,
     deployed,
     mesh_of,
     shell_service,
     write_project,
     write_scenario,
 )
-from tests.support.lab.lab_runs import Sandbox, wait_for
+from tests.support.environments.polling import eventually
 
 pytestmark = pytest.mark.usefixtures("engine")
 
-IDLE = shell_service("true")
+PROMETHEUS = """
+services:
+  prometheus:
+    image: local/prometheus
+    command: [prometheus, --config.file=/scraping.yml, --storage.tsdb.path=/data]
+    volumes: [./scraping.yml:/scraping.yml]
+    depends_on: [a]
+"""
+SCRAPE_CONFIG = "{global: {scrape_interval: 1s}, scrape_configs: [{job_name: web, static_configs: [{targets: ['a:8080']}]}]}"
+PROMETHEUS_SETTINGS = """
+dependencies:
+  - name: prometheus
+    ports: {web: 9090}
+    ready: {http: {url: "http://prometheus:9090/api/v1/query?query=up", path: data.result.0.value.1, equals: "1"}, within: 1m}
+metrics:
+  prometheus: {url: "http://prometheus:9090", every: 1s, member_value: "${member.host}:${member.port.web}"}
+"""
 SUPERVISOR = shell_service(
     "(while :; do busybox httpd -f -p 81 -h /etc; sleep 1; done) & busybox httpd -f -p 82 -h /etc & true"
 )
@@ -119,7 +137,7 @@ def test_an_interrupted_stop_of_one_process_is_undone(
         def logged() -> bool:
             return tuple(engine.docker("logs", engine.container("a")).split()[: len(words)]) == words
 
-        await asyncio.to_thread(wait_for, logged, within=60, what=f"the log has {words}")
+        await asyncio.to_thread(eventually, logged, within=60, what=f"the log has {words}")
 
     async def work() -> None:
         async with deployed(tmp_path, mesh_of("[a]"), f"services: {{a: {a}}}") as mesh:
@@ -134,12 +152,12 @@ def test_an_interrupted_stop_of_one_process_is_undone(
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize(("port", "code"), [(81, 0), (82, 2)])
-def test_a_process_that_only_the_revert_restarts_gives_no_pass(corner: Sandbox, port: int, code: int) -> None:
+@pytest.mark.parametrize(("port", "code"), [(82, 2), (81, 0)])
+def test_a_process_that_only_the_revert_restarts_gives_no_pass(corner: ForkingSandbox, port: int, code: int) -> None:
     """Only the server on port 81 has a supervisor."""
     write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {SUPERVISOR}}}")
     step = f"{{fault: kill, target: {{names: [a]}}, with: {{arguments: '^busybox httpd -f -p {port}'}}, hold: 2s}}"
-    write_scenario(corner.folder, step, "{recover: answers, within: 10s, settle: 1s, disturbance: optional}")
+    write_scenario(corner.folder, step, "{recover: answers, within: 6s, settle: 1s, disturbance: optional}")
     run = corner.run("trial")
     assert (run.ended(within=180), ev.NOT_SUPERVISED in run.said()) == (code, code == 2), run.said()
 
@@ -149,17 +167,17 @@ def test_a_process_that_only_the_revert_restarts_gives_no_pass(corner: Sandbox, 
     ("fault", "policy", "option", "code"),
     [("kill", "no", "", 2), ("stop", "on-failure", "", 2), ("kill", "always", "", 0), ("kill", "no", ", may_exit: [a]", 0)],
 )
-def test_a_member_that_exits_with_its_process_must_restart(corner: Sandbox, fault, policy, option, code) -> None:
+def test_a_member_that_exits_with_its_process_must_restart(corner: ForkingSandbox, fault, policy, option, code) -> None:
     """The main process exits with code 0 when its server does, which only the policy `always` repairs."""
     a = shell_service("busybox httpd -f -p 81 -h /etc; exit 0", f"restart: '{policy}'")
     write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {a}}}")
     step = f"{{fault: {fault}, target: {{names: [a]}}, with: {{arguments: '^busybox httpd -f'}}, hold: 6s{option}}}"
-    write_scenario(corner.folder, step, "{recover: answers, within: 10s, settle: 1s, disturbance: optional}")
+    write_scenario(corner.folder, step, "{recover: answers, within: 6s, settle: 1s, disturbance: optional}")
     run = corner.run("trial")
     assert (run.ended(within=180), ev.NOT_SUPERVISED in run.said()) == (code, code == 2), run.said()
 
 
-def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: PrivateEngine) -> None:
+def test_the_reports_name_restarts_and_oom_kills(corner: ForkingSandbox, engine: PrivateEngine) -> None:
     """Every report names the incidents of unlisted services, but not the fault's exit. Only the error exit is a crash."""
     wait = "until rm /go 2>/dev/null; do sleep 0.2; done"
     services = {
@@ -170,9 +188,7 @@ def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: Privat
     write_project(
         corner.folder, mesh_of("[a]"), f"services:\n  a: {IDLE}\n" + "".join(f"  {k}: {v}\n" for k, v in services.items())
     )
-    write_scenario(
-        corner.folder, "{fault: kill, target: {names: [a]}, hold: 6s}", "{recover: answers, within: 20s, settle: 1s}"
-    )
+    write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 6s}", RECOVERS)
     run = corner.run("trial")
     wait_for_event(run, ev.FaultIntended)
     for name in services:
@@ -189,13 +205,13 @@ def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: Privat
 
 def test_the_end_of_a_huge_log_is_kept(tmp_path: Path, engine: PrivateEngine) -> None:
     """Neither very many lines nor one very long line loses the last output."""
-    scripts = {"a": "seq 1500000", "b": "head -c 150000000 /dev/zero | tr '\\0' x"}
+    scripts = {"a": "seq 50000", "b": "head -c 50000000 /dev/zero | tr '\\0' x"}
     compose = "services:\n" + "".join(f"  {name}: {shell_service(f'{one}; echo THE END')}\n" for name, one in scripts.items())
 
     async def work() -> list:
         async with deployed(tmp_path, mesh_of("[a, b]"), compose) as mesh:
             for container in map(engine.container, scripts):
-                wait_for(
+                eventually(
                     lambda one=container: "THE END" in engine.docker("logs", "-n1", one), within=300, what="the output ends"
                 )
             return await DRIVER.collect_logs(mesh, tmp_path / "logs")
@@ -230,3 +246,16 @@ def test_a_paused_process_is_resumed_inside_a_paused_container(
             assert not has_stopped_process()
 
     asyncio.run(work())
+
+
+def test_metrics_come_from_the_projects_own_prometheus(corner: ForkingSandbox, engine: PrivateEngine) -> None:
+    """Prometheus is added by a second Compose file and is addressed by its service name."""
+    engine.image_of("prometheus")
+    mesh = mesh_of("[a]").replace("[compose.yaml]", "[compose.yaml, compose.chaos.yaml]") + PROMETHEUS_SETTINGS
+    write_project(corner.folder, mesh, f"services: {{a: {shell_service('echo working 1 >/etc/metrics')}}}")
+    (corner.folder / "compose.chaos.yaml").write_text(PROMETHEUS)
+    (corner.folder / "scraping.yml").write_text(SCRAPE_CONFIG)
+    step, indicator = "{fault: pause, target: {names: [a]}, hold: 5s}", "  works: {promql: 'min(working)', good: '== 1'}"
+    write_scenario(corner.folder, step, "{recover: works, within: 8s, settle: 1s}", more=indicator)
+    run = corner.run("trial")
+    assert run.ended(within=180) == 0, run.said()

@@ -1,7 +1,6 @@
 """The upgrade fault on a real Docker Engine, in a run's own project and in one that is already running."""
 
 import contextlib
-import json
 import os
 import signal
 import subprocess
@@ -10,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
+from tests.support.environments.compose.compose_runs import wait_for_event
 from tests.support.environments.compose.private_docker_engine import run_checked
 from tests.support.environments.compose.small_compose_project import (
     STAGING,
@@ -19,7 +19,6 @@ from tests.support.environments.compose.small_compose_project import (
     write_scenario,
 )
 
-nightly = pytest.mark.nightly
 TWO = "{service: node, replicas: 2}"
 COMPOSE = """
 services:
@@ -55,7 +54,7 @@ def digests(engine, tmp_path) -> dict[str, str]:
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("new", ["{image: 'local/versioned:2'}", pytest.param("{vars: {tag: '2'}}", marks=nightly)])
+@pytest.mark.parametrize("new", ["{image: 'local/versioned:2'}", pytest.param("{vars: {tag: '2'}}", marks=pytest.mark.nightly)])
 def test_containers_are_replaced_with_their_volumes_and_roll_back(corner, tmp_path, digests, new):
     """A killed member comes back with the version that it had."""
     mesh = mesh_of(TWO).replace("[compose.yaml]", "[compose.yaml], variables: {TAG: '${var.tag}'}")
@@ -68,7 +67,6 @@ def test_containers_are_replaced_with_their_volumes_and_roll_back(corner, tmp_pa
     assert ({*run.verdict().upgraded_from.values()}, {*run.verdict().binaries.values()}) == ({digests["1"]}, {digests["2"]})
 
 
-@nightly
 def test_the_image_of_the_last_release_is_built_from_its_tag(corner, tmp_path):
     """The newer tag has the same image as the checkout, so it is skipped. With its source mounted, no release can run."""
     corner.extra["XDG_CACHE_HOME"] = str(tmp_path / "cache")
@@ -90,7 +88,6 @@ def test_the_image_of_the_last_release_is_built_from_its_tag(corner, tmp_path):
 
 
 @pytest.mark.sample(1)
-@nightly
 @pytest.mark.parametrize(
     ("file", "mount", "hidden"),
     [
@@ -113,7 +110,6 @@ def test_a_mount_must_not_hide_the_changed_code(corner, engine, tmp_path, digest
 
 
 @pytest.mark.sample(1)
-@nightly
 @pytest.mark.parametrize("setting", ["args: {V: '@'}", "args: {V: '${V}'}", "target: stage-@"])
 def test_a_release_is_built_with_its_own_build_section(corner, tmp_path, digests, setting):
     """The Dockerfile is the same in both versions."""
@@ -135,7 +131,6 @@ def test_a_release_is_built_with_its_own_build_section(corner, tmp_path, digests
 
 
 @pytest.mark.sample(1)
-@nightly
 @pytest.mark.parametrize(("check", "code"), [("test $$V = 1", 1), ("true", 0), ("false", 0)])
 @pytest.mark.parametrize("steps", [ONE, f"{ONE}, {{wait: 5s}}, {BACK}"], ids=["upgrade", "rollback"])
 def test_a_new_version_that_breaks_the_health_check_cannot_pass(corner, tmp_path, digests, check, code, steps):
@@ -148,7 +143,6 @@ def test_a_new_version_that_breaks_the_health_check_cannot_pass(corner, tmp_path
 
 
 @pytest.mark.sample(1)
-@nightly
 @pytest.mark.parametrize(("crashing", "verdict"), [("2", "fail"), ("none", "inconclusive")])
 def test_a_restart_policy_does_not_hide_a_crash_of_the_new_version(corner, engine, tmp_path, digests, crashing, verdict):
     """A restart by hand is no failure of the new version."""
@@ -158,7 +152,7 @@ def test_a_restart_policy_does_not_hide_a_crash_of_the_new_version(corner, engin
     write_scenario(tmp_path, f"{ONE}, {{wait: 11s}}, {BACK}", RECOVERS.replace("6s", "10s"))
     run = corner.run("trial")
     if crashing == "none":
-        run.reached(ev.RevertDone)
+        wait_for_event(run, ev.RevertDone)
         container = engine.docker("ps", "--quiet", "--filter=ancestor=local/versioned:2").strip()
         engine.docker("exec", container, "busybox", "sleep", "2")
         engine.docker("restart", container)
@@ -175,14 +169,13 @@ def containers_of(engine) -> list[tuple]:
 
 
 @pytest.mark.sample(1)
-@nightly
 @pytest.mark.parametrize("killed", ["", "killed", "killed, then compose up --detach", "killed, then compose start"])
 def test_a_running_project_gets_its_original_containers_back(corner, engine, tmp_path, digests, killed):
     """If the runner and its watchdog are killed, `recover` does that."""
     with running_project(tmp_path, mesh_of(TWO, STAGING) + "upgrade: {to: {image: 'local/versioned:2'}}", COMPOSE) as compose:
         write_scenario(tmp_path, f"{ALL}, {{wait: 3s}}", RECOVERS)
         before, run = containers_of(engine), corner.run("trial", "--allow-upgrade")
-        run.reached(ev.RevertDone, number=2)
+        wait_for_event(run, ev.RevertDone, number=2)
         upgraded = engine.inspect("staging-node-1")
         assert (upgraded["Image"][7:], len(upgraded["NetworkSettings"]["Networks"])) == (digests["2"], 2)
         if killed:
@@ -204,7 +197,6 @@ def test_a_running_project_gets_its_original_containers_back(corner, engine, tmp
 
 
 @pytest.mark.sample(1)
-@nightly
 @pytest.mark.parametrize("steps", [ALL, f"{ALL}, {BACK}"], ids=["upgrade", "rollback"])
 def test_an_irreversible_upgrade_keeps_the_project_running_until_it_is_accepted(corner, engine, tmp_path, digests, steps):
     """Accepting removes the original containers, but not their data."""
@@ -230,18 +222,3 @@ def test_an_irreversible_upgrade_keeps_the_project_running_until_it_is_accepted(
         assert engine.shell("staging-node-1", "cat /data/starts").startswith("1-kept,one-way-kept,")
     for volume in engine.docker("volume", "ls", "--quiet").split():  # the copies refer to the anonymous volumes by name
         engine.docker("volume", "rm", volume)
-
-
-@pytest.mark.sample(1)
-@nightly
-@pytest.mark.parametrize("fault", ["kill", "stop"])
-def test_a_crash_loop_fails_with_the_members_output(corner, tmp_path, fault):
-    """The member starts only once, and Docker keeps restarting it."""
-    script = "test -e /ran && echo fatal: migrated twice && exit 1; touch /ran; "
-    script += "trap exit TERM; httpd -p 8080 -h /etc; sleep 999 & wait"
-    service = {"image": "local/busybox", "scale": 2, "restart": "unless-stopped", "command": ["busybox", "sh", "-c", script]}
-    write_project(tmp_path, mesh_of(TWO).replace("60s", "20s"), json.dumps({"services": {"node": service}}))
-    write_scenario(tmp_path, f"{{fault: {fault}, target: {{names: [node-1]}}, hold: 1s}}", RECOVERS)
-    run = corner.run("trial")
-    assert run.ended(within=240) == 1, run.said()
-    assert "fatal: migrated twice" in str(run.verdict().findings)

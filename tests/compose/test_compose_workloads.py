@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
+from tests.support.environments.compose.compose_runs import ForkingSandbox
 from tests.support.environments.compose.private_docker_engine import PrivateEngine
-from tests.support.lab.lab_runs import Sandbox
 
 MESH = r"""
 version: 1
@@ -26,6 +26,7 @@ workloads:
   requests:
     model: set
     clients: 2
+    every: 100ms
     timeout: 500ms
     operations:
       add:
@@ -42,14 +43,14 @@ workloads:
           expect: "role:master\r\n"
           until: "+PONG\r\n"
         value: {pattern: '(?m)^([0-9]+)\r$'}
-  program: {model: set, clients: 1, program: {command: [PYTHON, client.py], operations: [add, read]}}
+  program: {model: set, clients: 1, every: 300ms, program: {command: [PYTHON, client.py], operations: [add, read]}}
   load: {model: requests, rate: 20, tcp: {address: "${member.host}:6379", send: "PING\r\n", expect: +PONG}}
 scenarios:
   - id: trial
     title: No write is lost in a crash
     steps: [{fault: kill, target: {count: 1}, hold: 1s}]
     objectives:
-      - {recover: answers, within: 20s, settle: 3s}
+      - {recover: answers, within: 6s, settle: 2s}
       - {consistent: requests}
       - {consistent: program}
       - {serve: load, informational: true}
@@ -68,7 +69,9 @@ for request in map(json.loads, sys.stdin):
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("durable", "verdict"), [pytest.param("yes", "pass", marks=pytest.mark.nightly), ("no", "fail")])
-def test_both_kinds_of_client_find_lost_writes(corner: Sandbox, engine: PrivateEngine, durable: str, verdict: str) -> None:
+def test_both_kinds_of_client_find_lost_writes(
+    corner: ForkingSandbox, engine: PrivateEngine, durable: str, verdict: str
+) -> None:
     """Request templates and a client program agree on whether the crash lost writes."""
     engine.image_of("redis-server")
     command = f"redis-server --protected-mode no --appendonly {durable}"

@@ -3,16 +3,17 @@
 Each verdict is compared with the logs of the system itself.
 """
 
+import contextlib
 import json
 import re
 import shutil
 
 import pytest
 
+from tests.support.environments.compose.compose_runs import ForkingSandbox
 from tests.support.environments.compose.private_docker_engine import PrivateEngine
 from tests.support.environments.compose.small_compose_project import shell_service
 from tests.support.environments.compose.stack_images import make_image
-from tests.support.lab.lab_runs import Sandbox
 from tests.support.paths import SUPPORT
 
 pytestmark = pytest.mark.usefixtures("engine")
@@ -21,7 +22,9 @@ STACKS = SUPPORT / "environments/compose/stacks"
 PASSWORDS = {"REDIS_PASSWORD": "correct-horse", "NATS_PASSWORD": "correct-horse", "SENTINEL_PASSWORD": "battery-staple"}
 
 
-def init_and_run(corner: Sandbox, stack: str, *, code: int = 0, selection: str = "--tag=smoke", without: str = "") -> str:
+def init_and_run(
+    corner: ForkingSandbox, stack: str, *, code: int = 0, selection: str = "--tag=smoke", without: str = ""
+) -> str:
     """Check the exit code of a run on a copy of a stack, and return the output of all its containers."""
     shutil.copytree(STACKS / stack, corner.folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns(without))
     made, _, notes = corner.command("init", "chaos", "--from=compose.yaml", *([] if stack == "brokers" else ["--mesh", stack]))
@@ -34,51 +37,54 @@ def init_and_run(corner: Sandbox, stack: str, *, code: int = 0, selection: str =
     return "".join(text for path, text in files.items() if "logs" in path.parts)
 
 
-def test_etcd_elects_another_leader(corner: Sandbox) -> None:
-    """The run passes, and two members have been the leader."""
-    assert len(set(re.findall(r"(\w+) became leader at term", init_and_run(corner, "etcd")))) >= 2
-
-
-def test_patroni_promotes_a_replica(corner: Sandbox, engine: PrivateEngine) -> None:
-    """The run passes although PostgreSQL requires a password, and a replica has started a new timeline."""
-    make_image(engine, "patroni")
-    assert "selected new timeline ID: 2" in init_and_run(corner, "patroni")
-
-
-def test_nats_moves_the_stream_leader(corner: Sandbox, engine: PrivateEngine) -> None:
-    """The run passes, and it stopped the right server, because the stream has had a second leader."""
-    make_image(engine, "nats-server")
-    volumes = [engine.docker("volume", "create", f"streams-{name}").strip() for name in ("east", "north", "west")]
-    assert init_and_run(corner, "nats").count("new stream leader for '$G > CHAOS'") >= 2
-    engine.docker("volume", "rm", *volumes)
+@pytest.mark.sample("etcd")
+@pytest.mark.parametrize(
+    ("stack", "image", "evidence", "least"),
+    [
+        ("etcd", "etcd", r"(\w+) became leader at term", 2),
+        ("patroni", "patroni", "selected new timeline ID: 2", 1),
+        ("nats", "nats-server", r".*new stream leader for '\$G > CHAOS'", 2),
+        ("redis-cluster", "redis", "Failover election won", 1),
+        ("redis-sentinel", "redis", r"\+switch-master sessions", 1),
+    ],
+    ids=["etcd", "patroni", "nats", "redis-cluster", "redis-sentinel"],
+)
+def test_a_stack_passes_with_a_failover(
+    corner: ForkingSandbox, engine: PrivateEngine, stack: str, image: str, evidence: str, least: int
+) -> None:
+    """The logs show another leader, so the run stopped the right server. Some stacks need passwords or external volumes."""
+    make_image(engine, image)
+    corner.extra |= {"NO_FAILOVER": "no", "PRIORITY": "100"}
+    with contextlib.ExitStack() as cleanup:
+        for name in ("streams-east", "streams-north", "streams-west") if stack == "nats" else ():
+            cleanup.callback(engine.docker, "volume", "rm", engine.docker("volume", "create", name).strip())
+        assert len(set(re.findall(evidence, init_and_run(corner, stack)))) >= least
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize(("without", "broken"), [("", False), ("compose.override.yaml", True)], ids=["job", "no-job-broken"])
-def test_redis_cluster_passes_only_with_a_failover(corner: Sandbox, engine: PrivateEngine, without: str, broken: bool) -> None:
-    """The cluster is formed by its own job or else by the pack, and it fails if no replica may take over."""
+@pytest.mark.parametrize(
+    ("stack", "outage", "failover"),
+    [
+        ("redis-sentinel", "+odown master sessions", "+switch-master sessions"),
+        ("redis-cluster", "Cluster state changed: fail", "Failover election won"),
+    ],
+    ids=["redis-sentinel", "redis-cluster"],
+)
+def test_a_stack_fails_without_a_failover(
+    corner: ForkingSandbox, engine: PrivateEngine, stack: str, outage: str, failover: str
+) -> None:
+    """No replica may take over. Without its own job, the cluster is formed by the pack. Mounted settings are not rewritten."""
     make_image(engine, "redis")
-    corner.extra["NO_FAILOVER"] = "yes" if broken else "no"
-    logs = init_and_run(corner, "redis-cluster", code=int(broken), without=without)
-    assert "Cluster state changed: fail" in logs
-    assert ("Failover election won" in logs) != broken
+    corner.extra |= {"NO_FAILOVER": "yes", "PRIORITY": "0"}
+    logs = init_and_run(corner, stack, code=1, without="compose.override.yaml")
+    assert (outage in logs, failover in logs) == (True, False)
+    for original in (STACKS / stack).rglob("*.conf"):
+        assert (corner.folder / original.relative_to(STACKS / stack)).read_text() == original.read_text()
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("broken", [pytest.param(False, marks=pytest.mark.nightly), True])
-def test_sentinel_passes_only_with_a_failover(corner: Sandbox, engine: PrivateEngine, broken: bool) -> None:
-    """The limit allows for the stack's down-after time, and the run fails if no replica may be promoted."""
-    make_image(engine, "redis")
-    corner.extra["PRIORITY"] = "0" if broken else "100"
-    logs = init_and_run(corner, "redis-sentinel", code=int(broken))
-    assert "+odown master sessions" in logs
-    assert ("+switch-master sessions" in logs) != broken
-    assert (corner.folder / "master/redis.conf").read_text() == (STACKS / "redis-sentinel/master/redis.conf").read_text()
-
-
-@pytest.mark.sample(1)
-@pytest.mark.parametrize("broken", [False, True])
-def test_starter_scenarios_find_brokers_that_need_every_controller(corner: Sandbox, broken: bool) -> None:
+@pytest.mark.parametrize("broken", [True, False])
+def test_starter_scenarios_find_brokers_that_need_every_controller(corner: ForkingSandbox, broken: bool) -> None:
     """Without a pack, the smoke scenario passes, and killing a controller fails if the brokers lose their quorum."""
     corner.extra |= {"IMAGE": "local/busybox", "NEEDED": "3" if broken else "2"}
     logs = init_and_run(corner, "brokers", code=int(broken), selection="controller-killed" if broken else "--tag=smoke")
@@ -96,7 +102,7 @@ def test_starter_scenarios_find_brokers_that_need_every_controller(corner: Sandb
         ("grep UP /etc/state", 1, 0),
     ],
 )
-def test_a_starter_scenario_measures_the_health_check(corner: Sandbox, check: str, unhealthy_s: int, code: int) -> None:
+def test_a_starter_scenario_measures_the_health_check(corner: ForkingSandbox, check: str, unhealthy_s: int, code: int) -> None:
     """After a crash, the member responds at once, but its health check fails for a while."""
     script = f"echo DOWN >/etc/state; mkdir /started || sleep {unhealthy_s}; echo UP >/etc/state"
     web = shell_service(
@@ -115,7 +121,9 @@ def test_a_starter_scenario_measures_the_health_check(corner: Sandbox, check: st
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("delay_s", "outage_s", "code"), [(0, 9, 1), (8, 9, 1), (0, 1, 0)])
-def test_a_starter_scenario_covers_the_return_of_its_target(corner: Sandbox, delay_s: int, outage_s: int, code: int) -> None:
+def test_a_starter_scenario_covers_the_return_of_its_target(
+    corner: ForkingSandbox, delay_s: int, outage_s: int, code: int
+) -> None:
     """A member that rejoins makes all members unhealthy for a while."""
     script = f"mkdir /started || (sleep {delay_s}; mkdir /shared/resync; sleep {outage_s}; rm -r /shared/resync)"
     check = "healthcheck: {test: [CMD, busybox, test, '!', -e, /shared/resync], interval: 1s, retries: 1}"
@@ -126,20 +134,3 @@ def test_a_starter_scenario_covers_the_return_of_its_target(corner: Sandbox, del
     assert run.ended(within=200) == code, run.said() + run.printed()
     (verdict,) = (json.loads(one.read_text()) for one in corner.folder.glob("chaos/out/runs/*/*/verdict.json"))
     assert [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"] == ["always-others-ready"] * code
-
-
-def test_an_application_with_stores_and_a_worker_passes(corner: Sandbox) -> None:
-    """The stores are dependencies, although one has replicas, and the worker shows no port."""
-    services = {
-        "web": shell_service("true", "expose: [8080]", "scale: 2"),
-        "db": shell_service("true", "expose: [8080]"),
-        "cache": shell_service("true", "expose: [8080]", "scale: 2"),
-        "worker": shell_service("true"),
-    }
-    (corner.folder / "compose.yaml").write_text(
-        "services:\n" + "".join(f"  {name}: {text}\n" for name, text in services.items())
-    )
-    code, _, notes = corner.command("init", "chaos", "--from=compose.yaml")
-    assert (code, "dependencies: cache, db" in notes, "other services: worker" in notes) == (0, True, True), notes
-    run = corner.start("run", "--tag=smoke", cwd=corner.folder / "chaos")
-    assert run.ended(within=200) == 0, run.said() + run.printed()

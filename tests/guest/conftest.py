@@ -7,7 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.environments.compose.compose_fixtures import engine, started_docker
 from tests.support.guest.hosted_runner import HostedRunner
+
+__all__ = ["engine", "started_docker"]
 
 
 @pytest.fixture

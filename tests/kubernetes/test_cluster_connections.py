@@ -14,7 +14,6 @@ from meshkit_chaos.faults import (
 from meshkit_chaos.slo import Duration, HttpCheck, TcpCheck
 from tests.support.environments.cluster.echo_system import EchoSystem, container, service, step, workload
 
-nightly = pytest.mark.nightly
 URL = "http://${member.host}:8000"
 ADDRESS = "${member.host}:8000"
 MINUTE = Duration.parse("1m")
@@ -61,7 +60,7 @@ def test_each_check_uses_a_route_that_supports_it(namespace):
     ]
     roles = {"a": {"http": {"url": URL, "method": "POST"}}, "b": {"tcp": {"address": ADDRESS}}}  # for their permissions
     system = EchoSystem(namespace, workload(http_member(), replicas=1, terminationGracePeriodSeconds=1))
-    with system.describe(step("stop"), roles=roles).claimed():
+    with system.describe(step("stop"), roles=roles, reach=None).claimed():
         run, environment = system.runner.run, system.environment
         for check in proxied + forwarded:
             result = run(environment.check("echo-0", check, MINUTE))
@@ -76,7 +75,6 @@ def test_each_check_uses_a_route_that_supports_it(namespace):
         system.pull(Start("echo-0"))
 
 
-@nightly
 def test_mutual_tls_goes_through_a_port_forward(namespace, tmp_path):
     """TLS is end to end: the member sees our certificate, and its own certificate must match its host name."""
     valid = Validity(begins=0, ends=2**32)
@@ -91,12 +89,13 @@ def test_mutual_tls_goes_through_a_port_forward(namespace, tmp_path):
     )
     right = {"host": "${member.name}.echo.mesh.svc", "tls": {"ca": "ca", "certificate": "cert", "key": "key"}}
     for change in ({}, {"host": None}, {"tls": {"ca": "ca"}}):
-        with system.describe(step("stop"), ready={"http": {"url": f"https://{ADDRESS}"}}, **right | change).claimed():
+        with system.describe(
+            step("stop"), ready={"http": {"url": f"https://{ADDRESS}"}}, reach=None, **right | change
+        ).claimed():
             result = system.runner.run(system.environment.check("echo-0", HttpCheck(url=f"https://{ADDRESS}"), MINUTE))
             assert result.ok == (not change), result.detail
 
 
-@nightly
 def test_a_response_without_a_length_is_not_charged_for_the_tunnels_late_close(namespace):
     """A quick response succeeds through a port-forward and a Service. A slow body or a late close still times out."""
     script = (
@@ -138,7 +137,7 @@ http.server.ThreadingHTTPServer(("", 8000), Handler).serve_forever()
 """
 
 
-@nightly
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("keep_alive_s", [1, 2])
 def test_a_tunnel_that_the_member_closed_while_idle_is_no_outage(namespace, keep_alive_s):
     """The next request starts after the member's keep-alive timeout, but before the port-forward passes on the close."""

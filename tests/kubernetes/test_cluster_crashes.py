@@ -4,7 +4,6 @@ import contextlib
 import json
 import signal
 import socket
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -12,14 +11,14 @@ from random import Random
 
 import pytest
 
-from tests.support.environments.cluster.cluster_access import eventually, output_of, process_status
-from tests.support.environments.cluster.cluster_crashes_setup import journal_pid, send
-from tests.support.environments.cluster.echo_system import EchoSystem, container, step, workload
+from tests.support.environments.cluster.cluster_access import output_of, process_status
+from tests.support.environments.cluster.echo_system import LIMITED, EchoSystem, container, send, step, workload
+from tests.support.environments.forked_command import ForkedCommand
+from tests.support.environments.polling import eventually
 
 HOLD_S, LEVER_TIMEOUT_S, LEASE_S = 3, 15, 30
 TIMER_TOLERANCE_S = 2
 STAGES = ("start", "injection", "hold", "revert")
-IN_CI = {"pause-hold", "kill-hold"}
 TARGET, PEER = "echo-1", "echo-0"  # scaling can stop only the last member
 
 
@@ -51,7 +50,7 @@ def is_down(system: EchoSystem) -> bool:
 
 def is_limited(system: EchoSystem) -> bool:
     limits = system.namespace.container_cgroup(TARGET).limits()
-    return limits.cpu < 1 or limits.memory < 2**27
+    return (limits.cpu or 1) < 1 or (limits.memory or 2**27) < 2**27
 
 
 def has_cordon(system: EchoSystem) -> bool:
@@ -90,11 +89,7 @@ FAULTS = {
 def seeded_cases(*names: str) -> list:
     """Return one seed for each stage of each of these faults."""
     cases = enumerate((name, stage) for name in FAULTS for stage in STAGES)
-    return [
-        pytest.param(FAULTS[name], stage, seed, id=label, marks=() if label in IN_CI else pytest.mark.nightly)
-        for seed, (name, stage) in cases
-        if name in names and (label := f"{name}-{stage}")
-    ]
+    return [pytest.param(FAULTS[name], stage, seed, id=f"{name}-{stage}") for seed, (name, stage) in cases if name in names]
 
 
 def event_times(system: EchoSystem) -> dict[str, float]:
@@ -126,13 +121,13 @@ def has_exited(pid: int) -> bool:
 
 
 @contextlib.contextmanager
-def killed_afterwards(command: subprocess.Popen) -> Iterator[subprocess.Popen]:
-    with command:
-        try:
-            yield command
-        finally:
-            for pid in reversed(stop_descendants(command.pid)) if command.poll() is None else ():
-                send(pid, signal.SIGKILL)
+def killed_afterwards(command: ForkedCommand) -> Iterator[ForkedCommand]:
+    try:
+        yield command
+    finally:
+        for pid in reversed(stop_descendants(command.pid)) if command.poll() is None else ():
+            send(pid, signal.SIGKILL)
+        command.wait()
 
 
 def run_and_kill(system: EchoSystem, fault: Fault, stage: str, rng: Random) -> None:
@@ -147,13 +142,13 @@ def run_and_kill(system: EchoSystem, fault: Fault, stage: str, rng: Random) -> N
     with killed_afterwards(system.start("run", "--out", "out", *flags)) as command:
         while not (anchor in event_times(system) if anchor else lease_holder(system)):
             assert command.poll() is None, system.output
-            time.sleep(0.01 if anchor else 0.1)
+            time.sleep(0.01 if stage in {"injection", "revert"} else 0.1)
         sleep_until(event_times(system).get(anchor, time.monotonic()) + rng.uniform(0, longest))
         assert command.poll() is None, system.output
         if anchor:  # finding the runner among the descendants would take longer than some injections
-            send(journal_pid(system, "run.started"), signal.SIGSTOP)
+            send(system.journal_pid("run.started"), signal.SIGSTOP)
     if "watchdog.started" in event_times(system):
-        eventually(lambda: has_exited(journal_pid(system, "watchdog.started")), what="the watchdog is dead", within=10)
+        eventually(lambda: has_exited(system.journal_pid("watchdog.started")), what="the watchdog is dead", within=10)
     assert "writer.changed" not in event_times(system)
 
 
@@ -183,8 +178,10 @@ def check_crash(system: EchoSystem, fault: Fault, stage: str, seed: int) -> None
     if fault.expiring and "fault.intended" in times:
         sleep_until(times.get("fault.injected", killed) + HOLD_S + 2 * LEVER_TIMEOUT_S + TIMER_TOLERANCE_S)
         assert not fault.expiring(system), "the fault has not expired"
-    if stage == "hold":  # otherwise `recover` may have to wait for the Lease
+    if stage == "hold" and fault.expiring:  # in other stages, `recover` may have to wait for the Lease
         sleep_until(killed + LEASE_S + TIMER_TOLERANCE_S)
+    elif stage == "hold":
+        system.expire_lease()
     plan = on_another_machine(system, "plan")
     assert (f"{holder} died" if stage == "hold" else holder) in plan
     assert "`count`" not in plan
@@ -192,13 +189,14 @@ def check_crash(system: EchoSystem, fault: Fault, stage: str, seed: int) -> None
     assert_restored(system)
 
 
-@pytest.mark.sample(1)
+@pytest.mark.sample("pause-hold")
 @pytest.mark.parametrize(("fault", "stage", "seed"), seeded_cases(*FAULTS.keys() - {"drain"}))
 def test_faults_expire_or_are_recovered(namespace, fault, stage, seed):
     """Freezes and network faults end by their deadline, ``plan`` names the dead run, and ``recover`` leaves nothing."""
-    check_crash(EchoSystem(namespace), fault, stage, seed)
+    check_crash(EchoSystem(namespace, workload(container(resources=LIMITED))), fault, stage, seed)
 
 
+@pytest.mark.sample("drain-hold")
 @pytest.mark.usefixtures("whole_cluster")
 @pytest.mark.parametrize(("fault", "stage", "seed"), seeded_cases("drain"))
 def test_a_drain_is_recovered(namespace, fault, stage, seed):
@@ -214,10 +212,10 @@ def test_the_watchdog_cleans_up_after_the_runner(namespace):
     with killed_afterwards(system.start("run", "--out", "out")) as command:
         eventually(lambda: is_down(system), what=lambda: system.output, within=90)
         assert all(words in str(system.find_leftovers()) for words in ("is frozen", "meshkit_chaos"))
-        for pid in {command.pid, journal_pid(system, "run.started")}:
+        for pid in {command.pid, system.journal_pid("run.started")}:
             send(pid, signal.SIGKILL)
         command.wait()
-    eventually(lambda: has_exited(journal_pid(system, "watchdog.started")), what="the watchdog ends", within=120)
+    eventually(lambda: has_exited(system.journal_pid("watchdog.started")), what="the watchdog ends", within=120)
     assert {"writer.changed", "environment.verified"} <= event_times(system).keys()
     assert_restored(system)
 
@@ -230,6 +228,7 @@ def test_a_fault_is_recovered_long_before_it_expires(namespace, name):
     system = EchoSystem(namespace).describe(step(name, "5m", on=TARGET, **fault.parameters))
     run_and_kill(system, fault, "hold", Random(1))
     assert fault.effect(system)
+    system.expire_lease()
     on_another_machine(system, "recover", "--env", "echo.yaml", "--wait", "1m")
     assert_restored(system)
 
@@ -271,12 +270,12 @@ def test_a_dead_run_on_a_persistent_namespace_is_reported(namespace, tmp_path):
 
 
 def test_recover_finds_a_crash_loop_that_no_runner_saw(namespace):
-    """After the runner's death, the other member serves for 20 seconds at a time."""
-    script = "python3 -m http.server 8000 & until [ -e /data/sick ]; do sleep 1; done; sleep 20; exit 1"
+    """After the runner's death, the other member serves for 10 seconds at a time."""
+    script = "python3 -m http.server 8000 & until [ -e /data/sick ]; do sleep 1; done; sleep 10; exit 1"
     system = EchoSystem(namespace, workload(container(command=["sh", "-c", script]), replicas=2))
     system.describe(step("pause", f"{HOLD_S}s", on=TARGET), {"wait": "30s"})
     run_and_kill(system, FAULTS["pause"], "hold", Random(0))
-    time.sleep(LEASE_S - 20)  # the Lease expires by the first crash
+    system.expire_lease()
     namespace.kubectl("exec", PEER, "--", "sh", "-c", ": >/data/sick")
     eventually(lambda: namespace.get("pod", PEER)["status"]["containerStatuses"][0]["restartCount"], what="a crash", within=60)
     assert (system.run("recover", "out", "--wait=1m"), f"{PEER} keeps crashing" in system.output) == (3, True), system.output

@@ -16,21 +16,21 @@ from tests.support.environments.cluster.cluster_access import output_of
 from tests.support.environments.cluster.echo_system import EchoSystem, step, workload
 from tests.support.paths import ROOT
 
-nightly = pytest.mark.nightly
 
-
-@nightly
 def test_a_confined_account_deploys_a_kustomization_and_leaves_only_logs(namespace, tmp_path):
     """The account's role is cluster-wide, and the admission policy keeps it out of all other namespaces."""
     (tmp_path / "k8s").mkdir()
-    (tmp_path / "k8s" / "echo.json").write_text(json.dumps(workload(replicas=1)))
+    (tmp_path / "k8s" / "echo.json").write_text(json.dumps(workload(replicas=1, subdomain=namespace.name)))
     (tmp_path / "k8s" / "kustomization.yaml").write_text("resources: [echo.json]")
     system = EchoSystem(namespace, workload(replicas=1)).describe(
-        step("kill", "20s"), namespace=None, deploy={"manifests": ["k8s"]}
+        step("kill", "15s"), namespace=None, deploy={"manifests": ["k8s"]}
     )
     run = system.start("run", "--out", "out")
     system.wait_for_event("fault.injected")
-    (own,) = (one for one in namespace.kubectl("get", "namespaces", "--output=name").split() if "meshkit-chaos-run-" in one)
+    deployed = namespace.cluster.request("GET", "/apis/apps/v1/statefulsets")["items"]  # other tests deploy too
+    (own,) = (
+        one["metadata"]["namespace"] for one in deployed if one["spec"]["template"]["spec"].get("subdomain") == namespace.name
+    )
     recovery = output_of(sys.executable, "-m", "meshkit_chaos", "recover", tmp_path / "echo.yaml")
     assert recovery == "nothing to recover\n"  # the run is alive
     assert run.wait() == 0, system.output
@@ -42,13 +42,13 @@ def test_a_confined_account_deploys_a_kustomization_and_leaves_only_logs(namespa
     assert "only the namespaces that runs created" in denied.stderr
 
 
-@nightly
+@pytest.mark.sample("killed")
 @pytest.mark.parametrize("killed", [False, True], ids=["complete", "killed"])
 def test_the_jobs_script_leaves_nothing_and_exports_its_results(namespace, tmp_path, killed):
     """It waits for the watchdog, which would die with the pod. The manual's command imports the results from its log."""
     manifest = ROOT / "examples/etcd/kubernetes/job/job.yaml"
     namespace.kubectl("create", "--dry-run=server", f"--filename={manifest}")
-    system = EchoSystem(namespace, workload(replicas=1)).describe(step("stop", "5s"))
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("stop", "5s"), reach=None)
     shutil.copy(tmp_path / "echo.yaml", tmp_path / "running.yaml")
     (tmp_path / "out").symlink_to("results")
     env = os.environ | {"CLUSTER": "eu-1", "DOCUMENTS": str(tmp_path), "PATH": f"{Path(sys.executable).parent}:{os.defpath}"}

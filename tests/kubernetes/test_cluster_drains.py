@@ -3,10 +3,8 @@
 import pytest
 
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from tests.support.environments.cluster.cluster_access import eventually
 from tests.support.environments.cluster.echo_system import EchoSystem, budget, step, workload
-
-nightly = pytest.mark.nightly
+from tests.support.environments.polling import eventually
 
 
 def preferring(node):
@@ -18,7 +16,7 @@ def cordoned(namespace):
     return [node["metadata"]["name"] for node in namespace.get("nodes")["items"] if node["spec"].get("unschedulable")]
 
 
-@nightly
+@pytest.mark.sample("zone")
 @pytest.mark.usefixtures("whole_cluster")
 @pytest.mark.parametrize(
     ("fault", "target", "nodes"),
@@ -51,7 +49,7 @@ def test_a_drain_moves_only_the_members(namespace, fault, target, nodes):
     system.assert_nothing_left()
 
 
-@nightly
+@pytest.mark.sample("{'zone': 'z2'}")
 @pytest.mark.parametrize("target", [{"node": "n3"}, {"zone": "z2"}, {"labels": {"app": "far"}}], ids=str)
 def test_targets_are_chosen_by_placement(namespace, target):
     """Only the matching member restarts, and only its pod gets a helper."""
@@ -64,7 +62,6 @@ def test_targets_are_chosen_by_placement(namespace, target):
     assert "ephemeralContainers" not in namespace.get("pod", "echo-0")["spec"]
 
 
-@nightly
 @pytest.mark.usefixtures("whole_cluster")
 def test_plan_names_a_pod_that_could_not_return(namespace):
     """The node is tainted or cordoned, or the StatefulSet waits to be updated."""

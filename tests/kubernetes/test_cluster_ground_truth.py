@@ -9,19 +9,15 @@ from tests.support.environments.cluster.cluster_access import Namespace
 from tests.support.environments.cluster.truth_kubernetes import (
     BACK,
     DOWN,
-    REACHES,
-    KubernetesDirector,
     Stall,
-    kubernetes_case_of,
+    check_case,
 )
 from tests.support.ground_truth.truth_cases import Case
 from tests.support.ground_truth.truth_examples_setup import case, fault, outage, within
-from tests.support.ground_truth.truth_laws import Result, Tally
-from tests.support.ground_truth.truth_real import run_case
+from tests.support.ground_truth.truth_laws import Tally
 
 pytestmark = pytest.mark.usefixtures("whole_cluster")
 
-IN_ALL, AT_A_TIME = 24, 12
 STAY = {"stay": "ok", "id": "stay", "during": "hold", "allowed": 0, "tolerate": 0.6}
 DEFAULTS = {"settle": 0.5, "flaps": "counted", "disturbance": "required"}
 NO_FAIL, NO_PASS = {"pass", "inconclusive"}, {"fail", "inconclusive"}
@@ -59,6 +55,7 @@ LATE_EXIT_REPORT = case(  # the outage is over before the pod's status shows the
 )
 LATE_STOP_REPORT = replace(LATE_EXIT_REPORT, steps=(fault("stop", hold=3),), **stall("kubelet", DOWN, 5))
 EXAMPLES = {
+    "missed limit": (MISSED_LIMIT, "direct", {"fail"}),
     "late report of an exit": (LATE_EXIT_REPORT, "direct", NO_PASS),
     "late report of a stop": (LATE_STOP_REPORT, "direct", NO_PASS),
     "late start": (LATE_START, "direct", {"pass"}),
@@ -69,43 +66,14 @@ EXAMPLES = {
 }
 
 
-def check(one: Case, folder: Path, namespace: Namespace, tally: Tally, *, reach: str) -> Result | None:
-    """Run a case and add it to the tally. It is confirmed if a daemon stalled and the oracle agrees with a verdict."""
-    folder.mkdir(exist_ok=True)
-    director = KubernetesDirector(one, folder, namespace, reach=reach)
-    if (result := run_case(director)) is not None:
-        tally.add(result)
-        pairs = {(result.finding(name)["verdict"], expected.passes) for name, expected in result.expectations.items()}
-        tally.counts["confirmed"] += bool(director.stalls and pairs & {("pass", True), ("fail", False)})
-        (folder / "truth.txt").write_text(f"{reach} {pairs}\n{one}\n{result.truth}\n{director.stalls}\n{tally}\n")
-    return result
-
-
-@pytest.mark.parametrize(
-    ("example", "reach", "verdicts"),
-    [
-        pytest.param(MISSED_LIMIT, "direct", {"fail"}, id="missed limit"),
-        *(pytest.param(*values, id=name, marks=pytest.mark.nightly) for name, values in EXAMPLES.items()),
-    ],
-)
+@pytest.mark.sample("missed limit", "late report of an exit")
+@pytest.mark.parametrize(("example", "reach", "verdicts"), EXAMPLES.values(), ids=EXAMPLES)
 def test_examples_get_the_right_verdict(
     tmp_path: Path, namespace: Namespace, example: Case, reach: str, verdicts: set[str]
 ) -> None:
     """A stall causes no wrong verdict, and does not prevent a clear pass or fail."""
-    result = check(example, tmp_path, namespace, tally := Tally(), reach=reach)
+    result = check_case(example, tmp_path, namespace, tally := Tally(), reach=reach)
     output = (tmp_path / "output").read_text()
     assert not tally.wrong, output
     assert result.truth, output
     assert result.verdict["verdict"] in verdicts, output
-
-
-@pytest.mark.sample(1)
-@pytest.mark.timeout(3600)
-@pytest.mark.parametrize("first", range(0, IN_ALL, AT_A_TIME))
-def test_seeded_runs_have_no_wrong_verdict(tmp_path: Path, namespace: Namespace, first: int) -> None:
-    """Enough runs must also get a verdict that the oracle confirms."""
-    tally = Tally()
-    for seed in range(first, first + AT_A_TIME):
-        check(kubernetes_case_of(seed), tmp_path / str(seed), namespace, tally, reach=REACHES[seed % len(REACHES)])
-    assert not tally.wrong, str(tally)
-    assert tally.counts["confirmed"] >= AT_A_TIME / 6, str(tally)

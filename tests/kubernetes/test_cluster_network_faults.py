@@ -4,8 +4,6 @@ import contextlib
 import os
 import signal
 
-import pytest
-
 from meshkit_chaos.faults import (
     Kill,
     LinkPolicy,
@@ -15,10 +13,9 @@ from meshkit_chaos.faults import (
     Unshape,
 )
 from meshkit_chaos.slo import Duration, Ratio
-from tests.support.environments.cluster.cluster_access import eventually
 from tests.support.environments.cluster.echo_system import EchoSystem, service, step, workload
+from tests.support.environments.polling import eventually
 
-nightly = pytest.mark.nightly
 DNS_QUERY = b"\0\1\1\0\0\1\0\0\0\0\0\0\7cluster\5local\0\0\1\0\1"
 
 
@@ -63,7 +60,6 @@ def test_faults_catch_both_families_and_services(namespace):
         assert len(namespace.get("pod", "echo-0")["spec"]["ephemeralContainers"]) == 1
 
 
-@nightly
 def test_a_service_with_several_pods_is_no_way_around_a_fault(namespace):
     """Cuts and queues apply behind it. A queue that could not apply to one of its pods alone is not reported as in force."""
     shared = service()
@@ -88,7 +84,6 @@ def test_a_service_with_several_pods_is_no_way_around_a_fault(namespace):
             assert "echo-0 used a Service" in system.observe()["echo-0"].layers[0]
 
 
-@nightly
 def test_a_cut_survives_a_crash_and_expires_without_its_helper(namespace):
     """The kernel ends the fault, and the revert removes the empty tables with a new helper. A new pod ends the fault early."""
     system = EchoSystem(namespace).describe(step("partition"), step("kill"))
@@ -113,16 +108,6 @@ def test_a_cut_survives_a_crash_and_expires_without_its_helper(namespace):
             assert "was deleted or replaced" in system.observe()["echo-0"].layers[0]
 
 
-@nightly
-def test_idle_helpers_exit(namespace):
-    """No helper runs a minute after its last use."""
-    system = EchoSystem(namespace).describe(step("partition"), step("pause"))
-    with system.claimed():
-        assert len(namespace.get("pod", "echo-0")["status"]["ephemeralContainerStatuses"]) == 2
-    statuses = lambda: namespace.get("pod", "echo-0")["status"]["ephemeralContainerStatuses"]  # noqa: E731  # it is used once
-    eventually(lambda: all("terminated" in one["state"] for one in statuses()), what="the helpers exit", within=75)
-
-
 def test_a_fault_is_reverted_in_a_pod_with_exited_helpers(namespace):
     """The API server lists ephemeral containers in no useful order, so an earlier helper's exit must not count as clean-up."""
     system = EchoSystem(namespace).describe(step("partition"))
@@ -143,7 +128,6 @@ def test_a_fault_is_reverted_in_a_pod_with_exited_helpers(namespace):
         eventually(lambda: not running(), what="the helper exits")
 
 
-@nightly
 def test_a_fault_is_reverted_although_the_lease_was_deleted(namespace):
     """The Lease had the only undo record in the cluster."""
     system = EchoSystem(namespace).describe(step("partition"))

@@ -24,27 +24,23 @@ INDICATORS = {
 
 
 @pytest.mark.sample(1)
-@pytest.mark.usefixtures("whole_cluster")  # a drain cordons a node
-@pytest.mark.parametrize("broken", ["", "yes"])
-@pytest.mark.parametrize(
-    ("fault", "reach", "ready_after_s"),
-    [("rolling-restart", "proxy", 0), ("rolling-restart", "port-forward", 0), ("drain-node", "proxy", 4)],
-)
-def test_both_pods_count(namespace, fault, reach, ready_after_s, broken):
+@pytest.mark.parametrize("broken", ["yes", ""])
+@pytest.mark.parametrize(("reach", "ready_after_s"), [("proxy", 0), ("port-forward", 0), ("proxy", 4)])
+def test_both_pods_count(namespace, reach, ready_after_s, broken):
     """The old pod's errors and claim to lead are seen. That it is no longer ready is not a failure."""
     member = container(env=[{"name": "BROKEN", "value": broken}])
     member["command"][-1] = (SUPPORT / "environments/cluster/lingering_member.py").read_text()
     member["readinessProbe"] = {"httpGet": {"port": 8000}, "periodSeconds": 1, "initialDelaySeconds": ready_after_s}
     objectives = [{"stay": name, "during": "inject"} for name in INDICATORS]
     system = EchoSystem(namespace, workload(member, kind="Deployment", replicas=1)).describe(
-        step(fault),
+        step("rolling-restart"),
         scenario={"objectives": objectives, "steady_state": {"for": "6s", "within": "1m", "indicators": list(INDICATORS)}},
         file={"indicators": INDICATORS},
         metrics={"url": f"{URL}metrics", "every": "1s"},
         reach=reach,
         stop_within="45s",
     )
-    assert system.run("run", "--out", "out", "--allow-cordon") == bool(broken), system.output
+    assert system.run("run", "--out", "out") == bool(broken), system.output
     findings = json.loads(next(system.folder.glob("out/runs/*/*/verdict.json")).read_text())["findings"]
     failed = {one["indicator"] for one in findings if one["verdict"] == "fail"}
     assert failed == (INDICATORS.keys() - {"up"} if broken else set()), system.output
@@ -52,11 +48,11 @@ def test_both_pods_count(namespace, fault, reach, ready_after_s, broken):
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
-    ("delay", "init_delay", "verdict"), [("0", "0", "pass"), ("8", "0", "inconclusive"), ("0", "7", "inconclusive")]
+    ("delay", "init_delay", "verdict"), [("8", "0", "inconclusive"), ("0", "7", "inconclusive"), ("0", "0", "pass")]
 )
 def test_the_old_pod_does_not_recover_for_the_new_one(namespace, delay, init_delay, verdict):
     """The old pod serves until the new one is ready, so no indicator is ever bad."""
-    member = container(env=[{"name": "START_DELAY", "value": delay}])
+    member = container(env=[{"name": "START_DELAY", "value": delay}, {"name": "LINGER", "value": "28"}])
     member["command"][-1] = (SUPPORT / "environments/cluster/lingering_member.py").read_text()
     member["readinessProbe"] = {"httpGet": {"port": 8000}, "periodSeconds": 1}
     probe = {"http": {"url": URL}, "every": "1s", "timeout": "2s"}
@@ -72,6 +68,7 @@ def test_the_old_pod_does_not_recover_for_the_new_one(namespace, delay, init_del
         file={"indicators": indicators},
         metrics={"url": f"{URL}metrics", "every": "1s"},
         stop_within="45s",
+        reach=None,
     )
     system.run("run", "--out", "out")
     findings = json.loads(next(system.folder.glob("out/runs/*/*/verdict.json")).read_text())["findings"]

@@ -18,24 +18,26 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import explai
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import as_root_with, build_network_helper
 from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
 from meshkit_chaos.faults import Kill
-from tests.support.environments.cluster.cluster_access import eventually
 from tests.support.environments.cluster.echo_system import (
     HELPER,
+    LIMITED,
     RESTRICTED,
     EchoSystem,
     budget,
     container,
     service,
+    service_probe,
     step,
     workload,
 )
-
-nightly = pytest.mark.nightly
+from tests.support.environments.polling import eventually
 
 
 def test_plan_warns_about_the_pods_and_names_what_pod_security_rules_out(namespace):
     """It names a liveness probe, a budget, a Pending member, a limit below the request, and faults that do not expire."""
-    live = container(livenessProbe={"httpGet": {"port": 8000}, "periodSeconds": 2, "initialDelaySeconds": 60})
+    live = container(
+        resources=LIMITED, livenessProbe={"httpGet": {"port": 8000}, "periodSeconds": 2, "initialDelaySeconds": 60}
+    )
     system = EchoSystem(namespace, workload(live, replicas=1), service(), budget(0), level="baseline")
     steps = (step("pause", "8s"), step("cpu-pressure", share="1%"), step("stop"), step("partition"))
     up = {"probe": {"http": {"url": "http://echo/"}}}
@@ -57,10 +59,11 @@ def test_plan_warns_about_the_pods_and_names_what_pod_security_rules_out(namespa
     assert "ephemeralContainers" not in namespace.get("pod", "echo-0")["spec"]
 
 
-@nightly
 def test_plan_knows_whether_the_kernel_has_netem(namespace):
     """It agrees with ``tc`` on the node, and leaves nothing behind."""
-    system = EchoSystem(namespace).describe(step("latency", delay="50ms"), step("bandwidth", rate="1mbit"))
+    system = EchoSystem(namespace, workload(nodeName="n2")).describe(
+        step("latency", delay="50ms"), step("bandwidth", rate="1mbit")
+    )
     script = "tc qdisc add dev lo root netem && tc qdisc del dev lo root && echo yes"
     has_netem = namespace.in_pod_network("echo-0", "sh", "-c", script, check=False)
     problems = DRIVER.find_unsupported_faults(system.plan)
@@ -68,7 +71,6 @@ def test_plan_knows_whether_the_kernel_has_netem(namespace):
     system.assert_nothing_left()
 
 
-@nightly
 def test_plan_warns_about_many_ephemeral_containers(namespace):
     """The warning starts above twenty."""
     system = EchoSystem(namespace, workload(replicas=1)).describe(step("kill"))
@@ -123,12 +125,10 @@ def build_crd(plural: str, kind: str) -> dict:
     }
 
 
-@nightly
-def test_the_policy_for_chaos_mesh_admits_only_faults_on_named_pods(namespace, request):
+def test_the_policy_for_chaos_mesh_admits_only_faults_on_named_pods(namespace):
     """Only its resource types are installed, so a fault is admitted, and withdrawn when nothing injects it."""
     types = [build_crd(one.plural, one.kind) for one in (POD_CHAOS, NETWORK_CHAOS, POD_NETWORKS)]
     namespace.apply(types)
-    request.addfinalizer(lambda: namespace.kubectl("delete", "crd", *(one["metadata"]["name"] for one in types)))
     system = EchoSystem(namespace, workload(replicas=1)).describe(step("kill"), helper_image=None, lever_timeout="3s")
     fault = {"action": "pod-failure", "duration": "1s", **build_pod_selector(namespace.name, ["echo-0"])}
     elsewhere = build_pod_selector("default", ["a"])
@@ -142,7 +142,6 @@ def test_the_policy_for_chaos_mesh_admits_only_faults_on_named_pods(namespace, r
                 system.runner.run(system.environment.scope.api.create(POD_CHAOS.path(namespace.name), wider))
 
 
-@nightly
 def test_a_service_that_prefers_some_pods_is_named(namespace):
     """The warning is also part of the report, and needs no more rights than ``env rbac`` grants."""
     up = {"probe": {"http": {"url": "http://echo.${member.namespace}.svc/"}}}
@@ -155,7 +154,6 @@ def test_a_service_that_prefers_some_pods_is_named(namespace):
         assert [one.where for one in system.environment.take_incidents()] == ["Service echo"]
 
 
-@nightly
 def test_a_dependency_that_is_no_target_needs_no_process_helper(namespace):
     """Only the dependency, which was there before the policy, violates Pod Security."""
     system = EchoSystem(
@@ -163,10 +161,12 @@ def test_a_dependency_that_is_no_target_needs_no_process_helper(namespace):
     )
     system.describe(step("pause"), dependencies=[{"name": "store", "statefulset": "old"}])
     namespace.kubectl("label", "namespace", namespace.name, "pod-security.kubernetes.io/enforce=restricted")
-    assert system.run("run") == 0, system.output
+    assert system.run("plan") == 0, system.output
+    with system.claimed():
+        helpers = [len(namespace.get("pod", name)["spec"].get("ephemeralContainers", ())) for name in ("echo-0", "old-0")]
+    assert helpers == [1, 0]
 
 
-@nightly
 def test_helpers_from_before_a_stricter_pod_security_level_are_named(namespace):
     """Pod Security checks the whole pod, so only a new pod admits another helper."""
     system = EchoSystem(namespace, workload(replicas=1)).describe(step("pause"), step("stop"))
@@ -179,32 +179,33 @@ def test_helpers_from_before_a_stricter_pod_security_level_are_named(namespace):
     assert system.run("plan") == 0, system.output
 
 
-@nightly
-@pytest.mark.parametrize("probe", ["readinessProbe", "startupProbe", "livenessProbe"])
-def test_a_rolling_restart_without_a_readiness_probe_gets_a_warning(namespace, probe):
-    """A real rollout would not wait for the new pod to serve."""
-    member = container(**{probe: {"tcpSocket": {"port": 8000}, "periodSeconds": 1, "failureThreshold": 60}})
-    system = EchoSystem(namespace, workload(member, replicas=1)).describe(step("rolling-restart"))
-    assert (system.run("plan"), "no readiness probe" in system.output) == (0, probe == "livenessProbe"), system.output
+def test_a_rolling_restart_without_a_readiness_probe_gets_a_warning(namespace):
+    """A real rollout would not wait for the new pod to serve. A startup probe makes it wait too."""
+    check = {"tcpSocket": {"port": 8000}, "periodSeconds": 1, "failureThreshold": 60}
+    probes = {"echo": "livenessProbe", "ready": "readinessProbe", "started": "startupProbe"}
+    system = EchoSystem(
+        namespace, *(workload(container(**{key: check}), name=name, replicas=1) for name, key in probes.items())
+    )
+    for name in probes:
+        system.describe(step("rolling-restart", on=f"{name}-0"), members={"statefulset": name, "count": 1})
+        assert (system.run("plan"), "no readiness probe" in system.output) == (0, name == "echo"), system.output
 
 
-def describe_service_probe(system):
-    up = {"probe": {"http": {"url": "http://echo.${member.namespace}.svc/"}, "every": "500ms", "timeout": "1s"}}
-    return system.describe(step("pause", "3s"), file={"indicators": {"up": up}})
-
-
-@nightly
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "ranges",
     [
+        [{"type": "Pod", "max": {"cpu": "300m"}}, {"min": {"memory": "32M"}}, {"maxLimitRequestRatio": {"cpu": "2"}}],
         [{"min": {"cpu": "20m", "memory": "100Mi"}}],
         [{"maxLimitRequestRatio": {"cpu": "3", "memory": "1.5"}}],
-        [{"type": "Pod", "max": {"cpu": "300m"}}, {"min": {"memory": "32M"}}, {"maxLimitRequestRatio": {"cpu": "2"}}],
     ],
 )
-def test_helper_pods_fit_the_limit_ranges(namespace, ranges):
+def test_helper_pods_fit_the_limit_ranges(namespace, checked_images, ranges):
     """The run needs the pods that check the image, measure free memory and send requests to the Service."""
-    system = describe_service_probe(EchoSystem(namespace, workload(replicas=1), service()))
+    checked_images.clear()
+    system = EchoSystem(namespace, workload(container(resources=LIMITED), replicas=1), service()).describe(
+        step("pause", "3s"), file=service_probe()
+    )
     for index, limit in enumerate(ranges):
         spec = {"limits": [{"type": "Container"} | limit]}
         namespace.apply({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": f"range-{index}"}, "spec": spec})
@@ -213,19 +214,18 @@ def test_helper_pods_fit_the_limit_ranges(namespace, ranges):
     system.assert_nothing_left()
 
 
-@nightly
 def test_plan_names_a_full_quota_and_a_native_sidecar(namespace):
     """The quota leaves no room for the client pod."""
     sidecar = container("side", command=["sleep", "9999"], restartPolicy="Always")
     pods = workload(replicas=1, initContainers=[sidecar], terminationGracePeriodSeconds=1)
-    system = describe_service_probe(EchoSystem(namespace, pods, service()))
+    system = EchoSystem(namespace, pods, service()).describe(step("pause", "3s"), file=service_probe())
     namespace.kubectl("create", "quota", "full", "--hard=pods=1")
     eventually(lambda: system.run("plan") == 2 and "quota: full" in system.output, what="plan names the quota")
     system.describe(step("pause"), members={"statefulset": "echo", "count": 1, "container": "side"})
     assert (system.run("plan"), "initContainers" in system.output) == (2, True), system.output
 
 
-@nightly
+@pytest.mark.sample("StatefulSet-True")
 @pytest.mark.parametrize(
     ("kind", "read_only"), [("StatefulSet", None), ("StatefulSet", True), ("StatefulSet", False), ("Deployment", None)]
 )
@@ -239,21 +239,24 @@ def test_a_restart_that_erases_all_data_is_rejected(namespace, kind, read_only):
         assert (code, "no writable volume" in system.output) == (2 * erases, erases), system.output
 
 
-@nightly
 def test_no_helper_starts_in_a_pod_whose_free_memory_is_unknown(namespace):
     """Pod Security rejects the measuring pod. The hint works."""
-    system = EchoSystem(namespace, workload(replicas=1), level="baseline").describe(step("pause"), accept_risks=None)
+    system = EchoSystem(namespace, workload(container(resources=LIMITED), replicas=1), level="baseline").describe(
+        step("pause"), accept_risks=None
+    )
     for command in ("plan", "run"):
         assert (system.run(command), "accept_risks: [unmeasured-memory]" in system.output) == (2, True), system.output
     assert "ephemeralContainers" not in namespace.kubectl("get", "pod", "echo-0", "--output=json")
-    assert system.describe(step("pause"), accept_risks=["unmeasured-memory"]).run("run") == 0, system.output
-    system.assert_nothing_left()
+    with system.describe(step("pause"), accept_risks=["unmeasured-memory"]).claimed():
+        assert namespace.get("pod", "echo-0")["spec"]["ephemeralContainers"]
 
 
-@nightly
-def test_plan_warns_if_a_drain_would_exceed_the_blast_radius(namespace):
-    """Both members run on one node."""
+def test_plan_warns_of_targets_with_too_many_members_or_none(namespace):
+    """Both members run on one node. No match is only a warning, because an earlier step may move a member there."""
     system = EchoSystem(namespace, workload(nodeName="n1"))
     for fault, radius in (("drain-node", 1), ("zone-outage", 1), ("zone-outage", 2)):
         system.describe(step(fault), scenario={"blast_radius": {"members": radius}}).run("plan")
         assert ("has 2 members" in system.output) == (radius == 1), system.output
+    for target in ({"zone": "nowhere"}, {"node": "none"}, {"labels": {"tier": "none"}}, {"names": ["echo-0"]}):
+        system.describe(step("pause") | {"target": target})
+        assert (system.run("plan"), "no member matches" in system.output) == (0, "names" not in target), system.output

@@ -14,24 +14,24 @@ from meshkit_chaos.faults import (
     Start,
     Stop,
 )
-from tests.support.environments.cluster.cluster_access import eventually
 from tests.support.environments.cluster.echo_system import RESTRICTED, EchoSystem, budget, container, step, workload
+from tests.support.environments.polling import eventually
 
-nightly = pytest.mark.nightly
 GUARANTEED = {side: {"cpu": "1", "memory": "128Mi"} for side in ("requests", "limits")}
 DROPS_ROOT = ["python3", "-Sc", f"import os\nos.setgid(7)\nos.setuid(7)\n{container()['command'][-1]}"]
 ON_NODE = {"helper_image": "localhost/busybox:1", "pause_helper": {"image": "localhost/busybox:1"}}
 
 
+@pytest.mark.sample("restricted", "drops root", "from the node")
 @pytest.mark.parametrize(
     ("manifest", "level", "keys"),
     [
         pytest.param(workload(container(securityContext=RESTRICTED), replicas=1), "restricted", {}, id="restricted"),
-        pytest.param(workload(container(resources=GUARANTEED), replicas=1), "", {}, id="guaranteed", marks=nightly),
-        pytest.param(workload(replicas=1, shareProcessNamespace=True), "baseline", {}, id="shared processes", marks=nightly),
-        pytest.param(workload(container(securityContext=RESTRICTED), replicas=1), "", {}, id="not root", marks=nightly),
-        pytest.param(workload(container(command=DROPS_ROOT), replicas=1), "", {}, id="drops root", marks=nightly),
-        pytest.param(workload(replicas=1), "", ON_NODE, id="from the node", marks=nightly),
+        pytest.param(workload(container(resources=GUARANTEED), replicas=1), "", {}, id="guaranteed"),
+        pytest.param(workload(replicas=1, shareProcessNamespace=True), "baseline", {}, id="shared processes"),
+        pytest.param(workload(container(securityContext=RESTRICTED), replicas=1), "", {}, id="not root"),
+        pytest.param(workload(container(command=DROPS_ROOT), replicas=1), "", {}, id="drops root"),
+        pytest.param(workload(replicas=1), "", ON_NODE, id="from the node"),
     ],
 )
 def test_members_are_frozen_killed_and_stopped(namespace, manifest, level, keys):
@@ -60,7 +60,7 @@ def test_members_are_frozen_killed_and_stopped(namespace, manifest, level, keys)
         assert not system.environment.take_incidents()
 
 
-@nightly
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("keys", [{}, ON_NODE], ids=["in the pod", "from the node"])
 def test_a_freeze_ends_without_the_runner_and_with_a_killed_helper(namespace, keys):
     """The helper's timer resumes the member. If the helper is killed, the kernel or a new helper does."""
@@ -80,7 +80,6 @@ def test_a_freeze_ends_without_the_runner_and_with_a_killed_helper(namespace, ke
         eventually(lambda: set(cgroup.states().values()) == {"S"}, what="it runs", within=5)
 
 
-@nightly
 def test_a_member_that_cannot_be_traced_is_killed_but_not_frozen(namespace):
     """A process that changes its user may not be traced, as under Yama. The helper finds that user, and limits its CPU time."""
     member = container()
@@ -95,7 +94,6 @@ def test_a_member_that_cannot_be_traced_is_killed_but_not_frozen(namespace):
         assert system.events("echo-0") == ["start", "start"]
 
 
-@nightly
 def test_members_span_containers_and_workloads(namespace):
     """A fault on one container leaves the other in its pod alone, and a Deployment's member follows its new pod."""
     sidecar = container("side", env=[{"name": "PORT_OFFSET", "value": "1"}])
@@ -118,7 +116,6 @@ def test_members_span_containers_and_workloads(namespace):
         assert namespace.container_cgroup("echo-0", "main").pids() == main
 
 
-@nightly
 def test_a_wrong_image_adds_nothing_to_the_members_pods(namespace):
     """An ephemeral container would try to pull it forever."""
     system = EchoSystem(namespace, workload(replicas=1)).describe(step("pause"), helper_image="localhost/missing:1")
@@ -128,7 +125,6 @@ def test_a_wrong_image_adds_nothing_to_the_members_pods(namespace):
     system.assert_nothing_left()
 
 
-@nightly
 def test_a_file_without_a_helper_image_pauses_and_scales(namespace):
     """Neither needs Chaos Mesh. A second pod resumes the member if the first is killed, and only the last member is stopped."""
     keys = {"helper_image": None, "pause_helper": ON_NODE["pause_helper"], "stop_by": "scaling"}
@@ -150,7 +146,6 @@ def test_a_file_without_a_helper_image_pauses_and_scales(namespace):
         system.pull(Start("echo-1"))
 
 
-@nightly
 def test_eviction_respects_the_disruption_budget(namespace):
     """The member keeps running until the budget allows its eviction."""
     system = EchoSystem(namespace, workload(), budget(0)).describe(step("stop"), step("rolling-restart"), stop_by="eviction")
@@ -166,7 +161,12 @@ def test_eviction_respects_the_disruption_budget(namespace):
         assert system.observe()["echo-0"].identity != before["echo-0"].identity
 
 
-@nightly
+def has_restarted(namespace, times: int) -> bool:
+    (status,) = namespace.get("pod", "echo-0")["status"]["containerStatuses"]
+    return status["restartCount"] == times and status["ready"]
+
+
+@pytest.mark.sample("may exit")
 @pytest.mark.parametrize("extra", [{}, {"may_exit": ["target"]}], ids=["plain", "may exit"])
 def test_a_run_that_replaces_a_pod_in_back_off_does_not_pass(namespace, extra):
     """Without a request, the back-off cannot be skipped. The run also warns that the pod would lose its added label."""
@@ -178,9 +178,12 @@ def test_a_run_that_replaces_a_pod_in_back_off_does_not_pass(namespace, extra):
         file={"indicators": {"up": {"probe": check | {"every": "500ms", "timeout": "1s"}}}},
         ready=check | {"within": "40s"},
     )
+    for restarts in (1, 2):  # each crash doubles the back-off
+        os.kill(namespace.container_cgroup("echo-0").pids()[0], signal.SIGKILL)
+        eventually(lambda restarts=restarts: has_restarted(namespace, restarts), what="the container runs again")
     namespace.kubectl("label", "pod", "echo-0", "role=primary")
     uid, codes = namespace.get("pod", "echo-0")["metadata"]["uid"], []
     while len(codes) < 5 and namespace.get("pod", "echo-0")["metadata"]["uid"] == uid:
         codes.append(system.run("run"))
-    assert (set(codes[:-1]), codes[-1]) == ({0}, 2), system.output
+    assert codes == [0] * (len(codes) - 1) + [2], system.output
     assert all(words in system.output for words in ("(role=primary)", "restart was not tested")), system.output

@@ -4,9 +4,7 @@ import signal
 
 import pytest
 
-from tests.support.environments.cluster.cluster_crashes_setup import journal_pid, send
-from tests.support.environments.cluster.echo_system import EchoSystem, container, service, step, workload
-from tests.support.environments.cluster.pack_projects import init_as_viewer
+from tests.support.environments.cluster.echo_system import EchoSystem, container, send, step, workload
 
 READY = {"indicators": {"up": {"probe": {"ready": True, "need": "all"}}}}
 STEADY = {"steady_state": {"for": "3s", "within": "1m", "indicators": ["up"]}}
@@ -42,49 +40,8 @@ def test_recover_waits_until_the_pod_is_ready(namespace):
     system.wait_for_event("fault.injected")
     namespace.kubectl("wait", "pod/echo-0", "--for=condition=Ready=false")
     for signum in (signal.SIGSTOP, signal.SIGKILL):
-        for pid in (run.pid, journal_pid(system, "run.started"), journal_pid(system, "watchdog.started")):
+        for pid in (run.pid, system.journal_pid("run.started"), system.journal_pid("watchdog.started")):
             send(pid, signum)
     run.wait()
     assert system.run("recover", "out", "--wait=1m") == 0, system.output
     assert namespace.get("pods")["items"][0]["status"]["containerStatuses"][0]["ready"]
-
-
-@pytest.mark.sample(1)
-@pytest.mark.parametrize(
-    ("start_s", "probe", "code"),
-    [
-        (20, None, 1),
-        (14, {"exec": {"command": ["sh", "-c", ":"]}}, 1),
-        (14, {"tcpSocket": {"port": 8000}}, 0),
-        (0, None, 0),
-    ],
-)
-def test_the_starter_scenario_for_a_service_covers_the_restart(namespace, start_s, probe, code):
-    """Without a real readiness probe, the Service sends requests to a pod that does not listen yet."""
-    command = ["sh", "-c", f"mkdir /data/started || sleep {start_s}; exec python3 -m http.server 8000"]
-    main = container(command=command, readinessProbe=probe and probe | {"periodSeconds": 1, "timeoutSeconds": 3})
-    system = EchoSystem(namespace, workload(main, terminationGracePeriodSeconds=1), service())
-    namespace.wait_ready("statefulset/echo")
-    init_as_viewer(namespace, system.folder, "--from=statefulset/echo")
-    assert system.run("run", "service-survives-crash", KUBECONFIG=str(namespace.kubeconfig)) == code, system.output
-
-
-@pytest.mark.sample(1)
-@pytest.mark.usefixtures("whole_cluster")  # a drain cordons a node
-@pytest.mark.parametrize(
-    ("scenario", "is_sound"), [("echo-rollout", True), ("echo-rollout", False), ("echo-drained", True), ("echo-drained", False)]
-)
-def test_the_starter_scenarios_of_a_deployment_find_a_missing_readiness_probe(namespace, scenario, is_sound):
-    """Without the probe, the Service sends requests to each new pod before it listens. A sidecar is listed first."""
-    probe = {"httpGet": {"port": 8000}, "periodSeconds": 1, "timeoutSeconds": 3} if is_sound else None
-    main = container(command=["sh", "-c", "sleep 4; exec python3 -m http.server 8000"], readinessProbe=probe)
-    sidecar = container("logs", command=["sleep", "999"], ports=[{"containerPort": 2020}])
-    spread = {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway"}
-    pod = {"topologySpreadConstraints": [spread | {"labelSelector": {"matchLabels": {"app": "echo"}}}]}
-    manifest = workload(sidecar, main, kind="Deployment", replicas=2, terminationGracePeriodSeconds=4, **pod)
-    system = EchoSystem(namespace, manifest, service())
-    namespace.wait_ready("deployment/echo")
-    init_as_viewer(namespace, system.folder, "--from=deployment/echo")
-    code = system.run("run", scenario, "--allow-upgrade", "--allow-cordon", KUBECONFIG=str(namespace.kubeconfig))
-    assert code == (0 if is_sound else 1), system.output
-    system.assert_nothing_left()

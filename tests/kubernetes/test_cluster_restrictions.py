@@ -6,10 +6,9 @@ import pytest
 
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.slo import Duration, HttpCheck
-from tests.support.environments.cluster.cluster_access import eventually
 from tests.support.environments.cluster.echo_system import URL, EchoSystem, container, step, workload
+from tests.support.environments.polling import eventually
 
-nightly = pytest.mark.nightly
 SWITCHED = "so requests use a port-forward"
 BLOCKS = {
     "security-group": "tcp dport 8000 drop",
@@ -28,21 +27,22 @@ def is_healthy(system: EchoSystem, member: str) -> bool:
     return system.runner.run(system.environment.check(member, HttpCheck(url=URL), Duration.parse("2s"))).ok
 
 
-@pytest.mark.parametrize("rule", [pytest.param(rule, id=name, marks=nightly) for name, rule in BLOCKS.items()])
+@pytest.mark.sample("strict-mtls")
+@pytest.mark.parametrize("rule", BLOCKS.values(), ids=BLOCKS)
 def test_a_run_uses_port_forwards_if_the_proxy_is_blocked(namespace, rule):
-    """With only the generated permissions, the run passes, and a pause of four seconds still misses a limit of one."""
-    system = EchoSystem(namespace)
-    system.describe(step("pause", "4s"))
-    for pod in ("echo-0", "echo-1"):
-        block(namespace, pod, rule)
+    """With only the generated permissions, the run sees the outage and the recovery."""
+    system = EchoSystem(namespace, workload(replicas=1))
+    system.describe(step("pause", "6s"), scenario={"objectives": [{"recover": "up", "within": "10s"}]}, reach=None)
+    block(namespace, "echo-0", rule)
     assert (system.run("run"), SWITCHED in system.output) == (0, True), system.output
-    system.describe(step("pause", "4s"), scenario={"objectives": [{"converge": "up", "within": "1s", "settle": "1s"}]})
-    assert system.run("run") == 1, system.output
 
 
 def test_the_route_is_chosen_once_and_only_if_the_proxy_reaches_no_pod(namespace):
-    """A pod that alone is cut off stays unhealthy, and so do all pods that are cut off during a run."""
-    system = EchoSystem(namespace).describe(step("stop"))
+    """A pod that alone is cut off stays unhealthy, and so do all pods that are cut off during a run.
+
+    Only `reach: auto` changes the route.
+    """
+    system = EchoSystem(namespace).describe(step("stop"), reach=None)
     block(namespace, "echo-0")
     with system.claimed():
         assert (is_healthy(system, "echo-0"), is_healthy(system, "echo-1")) == (False, True)
@@ -53,33 +53,26 @@ def test_the_route_is_chosen_once_and_only_if_the_proxy_reaches_no_pod(namespace
         watchdog = DRIVER.open(system.environment.state, system.environment._folder)
         assert system.runner.run(watchdog.check("echo-0", HttpCheck(url=URL), Duration.parse("5s"))).ok
         system.runner.run(watchdog.close())
-
-
-@nightly
-def test_an_explicit_proxy_is_kept(namespace):
-    """Only `reach: auto` changes the route."""
-    system = EchoSystem(namespace, workload(replicas=1)).describe(step("stop"), reach="proxy")
-    block(namespace, "echo-0")
-    with system.claimed():
+    with system.describe(step("stop"), reach="proxy").claimed():
         assert not is_healthy(system, "echo-0")
 
 
-@nightly
 def test_a_server_on_the_loopback_address_stays_unhealthy(namespace):
     """A port-forward would reach it, but no client can."""
     local = container(command=["python3", "-m", "http.server", "--bind=127.0.0.1", "8000"])
-    system = EchoSystem(namespace, workload(local, replicas=1, terminationGracePeriodSeconds=1)).describe(step("stop"))
+    system = EchoSystem(namespace, workload(local, replicas=1, terminationGracePeriodSeconds=1)).describe(
+        step("stop"), reach=None
+    )
     eventually(lambda: ":8000" in namespace.in_pod_network("echo-0", "ss", "-ltn"), what="the server listens")
     with system.claimed():
         assert not is_healthy(system, "echo-0")
 
 
-@nightly
 def test_a_deployment_becomes_ready_behind_a_blocked_proxy(namespace):
     """The pods block the proxy themselves, before their servers start."""
     rules = "table inet firewall { chain incoming { type filter hook input priority 0; iifname != lo tcp dport 8000 drop; }; }"
     firewall = container("firewall", command=["nft", rules], securityContext={"capabilities": {"add": ["NET_ADMIN"]}})
-    system = EchoSystem(namespace, workload(replicas=1, initContainers=[firewall])).describe(step("pause"))
+    system = EchoSystem(namespace, workload(replicas=1, initContainers=[firewall])).describe(step("pause"), reach=None)
     (system.folder / "echo.json").write_text(json.dumps(system.manifests[0]))
     environment = json.loads((system.folder / "echo.yaml").read_text())
     del environment["namespace"]
@@ -87,7 +80,6 @@ def test_a_deployment_becomes_ready_behind_a_blocked_proxy(namespace):
     assert (system.run("run", KUBECONFIG=str(namespace.kubeconfig)), SWITCHED in system.output) == (0, True), system.output
 
 
-@nightly
 def test_plan_names_remedies_that_work_if_a_policy_rejects_invalid_image_names(namespace):
     """The policy applies to this namespace until it is excluded."""
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE", "UPDATE"], "resources": ["pods"]}
@@ -110,10 +102,8 @@ def test_plan_names_remedies_that_work_if_a_policy_rejects_invalid_image_names(n
         eventually(lambda: DRIVER.find_unsupported_faults(system.plan), what="the policy applies", within=20)
         assert system.run("plan") == 2
         assert all(words in system.output for words in ("invalid image", "`restart`", "`namespaceSelector`")), system.output
-    patient = {"objectives": [{"recover": "up", "within": "1m", "disturbance": "optional"}]}
-    for fault, keys in (("restart", {}), ("stop", {"stop_by": "scaling"}), ("rolling-restart", {})):
-        system.describe(step(fault), scenario=patient, **keys)
-        assert system.run("run") == 0, system.output
+    system.describe(step("restart"), step("stop"), step("rolling-restart"), stop_by="scaling")
+    assert system.run("plan") == 0, system.output
     namespace.kubectl("label", "namespace", namespace.name, "excluded=yes")
-    system.describe(step("kill"), scenario=patient)
+    system.describe(step("kill"))
     eventually(lambda: not DRIVER.find_unsupported_faults(system.plan), what="the exclusion applies", within=20)

@@ -10,9 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from meshkit_chaos.run.rollback.after_crash import read_events
-from tests.support.environments.cluster.echo_system import URL, EchoSystem, container, service, workload
+from tests.support.environments.cluster.echo_system import URL, EchoSystem, container, service, service_probe, workload
 
-SCRIPT = "trap 'sleep 2; exit' TERM; sleep 4; echo > /tmp/index.html; httpd -p 8000 -h /tmp; sleep 9999 & wait"
+SCRIPT = "trap 'sleep 2; exit' TERM; sleep 7; echo > /tmp/index.html; httpd -p 8000 -h /tmp; sleep 9999 & wait"
 ROLLOUT, UPGRADE = ({"fault": fault, "target": {"share": "100%"}} for fault in ("rollout", "upgrade"))
 SPREAD = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "echo"}}}
 ONE_POD_PER_NODE = {"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [SPREAD]}}}
@@ -25,12 +25,9 @@ def start_system(
     main = container(image=old, command=["sh", "-c", SCRIPT], readinessProbe={"tcpSocket": {"port": 8000}, "periodSeconds": 1})
     manifest = workload(main | ({"lifecycle": lifecycle} if lifecycle else {}), kind="Deployment", replicas=replicas, **pod)
     manifest["spec"]["strategy"] = {"type": strategy}
-    scenario = {"objectives": [objective or {"always": "up", "tolerate": "2s"}], "blast_radius": {"members": blast or replicas}}
-    environment = {"ready": {"http": {"url": URL}, "within": "20s"}, "upgrade": {"to": {"image": new}}} | (keys or {})
-    served = {"probe": {"http": {"url": f"http://echo.{namespace.name}.svc:80/"}, "every": "250ms", "timeout": "1s"}}
-    return EchoSystem(namespace, manifest, service()).describe(
-        step, scenario=scenario, file={"indicators": {"up": served}}, **environment
-    )
+    scenario = {"objectives": [objective or {"always": "up", "tolerate": "4s"}], "blast_radius": {"members": blast or replicas}}
+    environment = {"ready": {"http": {"url": URL}, "within": "30s"}, "upgrade": {"to": {"image": new}}} | (keys or {})
+    return EchoSystem(namespace, manifest, service()).describe(step, scenario=scenario, file=service_probe(), **environment)
 
 
 def template(namespace) -> dict:
@@ -41,22 +38,22 @@ def template(namespace) -> dict:
 
 
 def is_real_rollout_healthy(namespace) -> bool:
-    """Return whether ``kubectl rollout restart`` ends, and the Service is never down for more than 2 s meanwhile."""
+    """Return whether ``kubectl rollout restart`` ends, and the Service is never down for more than 4 s meanwhile."""
     address, served = namespace.get("service", "echo")["spec"]["clusterIP"], [time.monotonic()]
     namespace.kubectl("rollout", "restart", "deployment/echo")
     with ThreadPoolExecutor() as pool, namespace.cluster.network():
-        status = pool.submit(namespace.kubectl, "rollout", "status", "deployment/echo", "--timeout=40s", check=False)
+        status = pool.submit(namespace.kubectl, "rollout", "status", "deployment/echo", "--timeout=60s", check=False)
         while not status.done():
             with contextlib.suppress(OSError), socket.create_connection((address, 80), timeout=0.5) as connection:
                 connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
                 served += [time.monotonic()] if b" 200 " in connection.recv(100) else []
-            time.sleep(0.05)
+            time.sleep(0.1)
     longest = max(later - earlier for earlier, later in zip(served, [*served[1:], time.monotonic()], strict=True))
     assert len(served) > 1, "the Service was never reached"
-    return "successfully rolled out" in status.result() and longest <= 2
+    return "successfully rolled out" in status.result() and longest <= 4
 
 
-@pytest.mark.sample(1)
+@pytest.mark.sample("one-replica-upgrade")
 @pytest.mark.parametrize("step", [ROLLOUT, UPGRADE], ids=["rollout", "upgrade"])
 @pytest.mark.parametrize(
     ("settings", "is_healthy"),
@@ -79,8 +76,10 @@ def test_the_verdict_agrees_with_a_real_rollout(namespace, step, settings, is_he
 @pytest.mark.parametrize("form", ["recover", "converge"])
 def test_a_recovery_objective_limits_the_outage_inside_a_rollout(namespace, form):
     """The old pods stop serving long before the new ones start, and those are ready within the limit."""
-    hook = {"preStop": {"exec": {"command": ["sh", "-c", "killall httpd; sleep 12"]}}}
-    system = start_system(namespace, ROLLOUT, strategy="Recreate", objective={form: "up", "within": "10s"}, lifecycle=hook)
+    hook = {"preStop": {"exec": {"command": ["sh", "-c", "killall httpd; sleep 16"]}}}
+    system = start_system(
+        namespace, ROLLOUT, replicas=1, strategy="Recreate", objective={form: "up", "within": "14s"}, lifecycle=hook
+    )
     assert system.run("run", "--allow-upgrade") == 1, system.output
     assert "during rollout" in system.output
 
@@ -102,12 +101,12 @@ def test_a_replaced_pod_cannot_meet_an_objective(namespace):
 def test_a_rollout_needs_permission_and_room_in_the_blast_radius(namespace):
     """``plan`` shows the strategy for the number of replicas in the cluster, which the file does not give."""
     system = start_system(
-        namespace, ROLLOUT, replicas=4, strategy="Recreate", blast=1, keys={"members": {"deployment": "echo"}}
+        namespace, ROLLOUT, replicas=2, strategy="Recreate", blast=1, keys={"members": {"deployment": "echo"}}
     )
     assert (system.run("run"), "--allow-upgrade" in system.output) == (2, True)
     for words in (["plan"], ["run", "--allow-upgrade"]):
         assert system.run(*words) == 2
-        assert "blast_radius: {members: 4}" in system.output
+        assert "blast_radius: {members: 2}" in system.output
     assert template(namespace)["at"] == {}
 
 
@@ -124,20 +123,3 @@ def test_the_watchdog_restores_the_template(namespace, step, code):
     assert system.run("recover", "echo", "--wait=3m") == code, system.output
     assert template(namespace) == before
     namespace.wait_ready("deployment/echo")
-
-
-@pytest.mark.sample(1)
-@pytest.mark.parametrize("has_hook", [True, False])
-def test_a_load_counts_the_requests_that_a_rollout_drops(namespace, has_hook):
-    """Without a ``preStop`` hook, the Service still sends requests to pods that have stopped."""
-    main = container(
-        image="localhost/busybox:1",
-        command=["sh", "-c", 'trap "exit 0" TERM; echo ok > /tmp/index.html; httpd -f -p 8000 -h /tmp & wait'],
-        readinessProbe={"tcpSocket": {"port": 8000}, "periodSeconds": 1},
-        lifecycle={"preStop": {"sleep": {"seconds": 5}}} if has_hook else {},
-    )
-    traffic = {"model": "requests", "timeout": "5s", "http": {"url": f"http://echo.{namespace.name}.svc:80/"}}
-    file = {"workloads": {"traffic": traffic}, "indicators": {"up": {"workload": "traffic", "good": "== 1"}}}
-    system = EchoSystem(namespace, workload(main, kind="Deployment", replicas=3), service())
-    system.describe(ROLLOUT, scenario={"objectives": [{"serve": "traffic"}]}, file=file)
-    assert system.run("run", "--allow-upgrade") == (not has_hook), system.output

@@ -1,36 +1,30 @@
 """Whole runs on the cluster give the verdict and the reason that the system's behaviour calls for."""
 
-import json
 import re
 import shutil
 
 import pytest
 
-from tests.support.environments.cluster.echo_system import URL, EchoSystem, container, service, step, workload
-from tests.support.environments.cluster.pack_projects import init_as_viewer
-
-nightly = pytest.mark.nightly
-THROUGH_SERVICE = "http://echo.${member.namespace}.svc/"
-
-
-@nightly
-@pytest.mark.parametrize(("stopped", "code"), [("echo-0", 1), ("echo-1", 0)])
-def test_a_probe_through_a_service_sees_what_its_clients_see(namespace, stopped, code):
-    """The Service selects only one of the two members by mistake, so it is down exactly while that member is."""
-    up = {"probe": {"http": {"url": THROUGH_SERVICE}, "every": "500ms", "timeout": "1s", "need": "any"}}
-    scenario = {"objectives": [{"stay": "up", "during": "hold", "tolerate": "2s"}]}
-    system = EchoSystem(namespace, workload(), service(pod="echo-0"))
-    system.describe(step("stop", "6s", on=stopped), scenario=scenario, file={"indicators": {"up": up}})
-    assert system.run("run") == code, system.output
-    system.assert_nothing_left()
+from tests.support.environments.cluster.echo_system import (
+    LIMITED,
+    URL,
+    EchoSystem,
+    container,
+    service,
+    service_probe,
+    step,
+    workload,
+)
 
 
-@nightly
+@pytest.mark.sample("True")
 @pytest.mark.parametrize("limited", [False, True])
 def test_a_workload_through_a_service_finds_lost_writes(namespace, limited):
     """Redis without persistence loses its set in a crash. Under a limit, the revert's new pod may be the cause."""
     redis = container(
-        image="localhost/redis:1", command=["redis-server", "--port", "8000", "--protected-mode", "no", "--save", ""]
+        resources=LIMITED,
+        image="localhost/redis:1",
+        command=["redis-server", "--port", "8000", "--protected-mode", "no", "--save", ""],
     )
     tcp = {"address": "echo.${member.namespace}.svc.cluster.local:80", "until": "+PONG\r\n"}
     ping = {"tcp": {"address": "${member.host}:8000", "send": "PING\r\n", "expect": "+PONG"}}
@@ -54,7 +48,7 @@ def test_a_workload_through_a_service_finds_lost_writes(namespace, limited):
     system.assert_nothing_left()
 
 
-@nightly
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("grace", [1, 30])
 def test_a_restart_by_the_liveness_probe_is_named(namespace, grace):
     """The kubelet kills the frozen member during the hold, or its SIGTERM arrives after the hold."""
@@ -67,7 +61,6 @@ def test_a_restart_by_the_liveness_probe_is_named(namespace, grace):
     system.assert_nothing_left()
 
 
-@nightly
 def test_an_eviction_by_someone_else_is_named(namespace):
     """The run is inconclusive although the new pod starts too slowly, and gives Kubernetes' reason."""
     system = EchoSystem(namespace, workload(container(env=[{"name": "START_DELAY", "value": "8"}])))
@@ -80,7 +73,7 @@ def test_an_eviction_by_someone_else_is_named(namespace):
     assert "EvictionByEvictionAPI" in system.output
 
 
-@nightly
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("fault", ["rolling-restart", "restart", "stop"])
 def test_a_slow_start_counts_as_recovery_time(namespace, fault):
     """The member needs eight seconds, and the limit is three."""
@@ -89,7 +82,7 @@ def test_a_slow_start_counts_as_recovery_time(namespace, fault):
     assert system.run("run") == 1, system.output
 
 
-@nightly
+@pytest.mark.sample("native sidecar")
 @pytest.mark.parametrize("broken", ["member", "sidecar", "native sidecar"])
 def test_a_container_that_stays_unready_is_not_clean(namespace, broken):
     """The member responds again after its restart, but its pod has dropped out of every Service."""
@@ -109,7 +102,7 @@ def test_a_container_that_stays_unready_is_not_clean(namespace, broken):
     assert system.run("recover", "--env", "echo.yaml", "--wait", "1m") == 0, system.output
 
 
-@nightly
+@pytest.mark.sample("recover-17-1")
 @pytest.mark.parametrize(
     ("objective", "delay", "code"), [("converge", "0", 0), ("converge", "40", 1), ("recover", "0", 0), ("recover", "17", 1)]
 )
@@ -124,7 +117,7 @@ def test_a_deployments_new_pod_counts_while_the_old_one_lingers(namespace, objec
     assert system.run("run") == code, system.output
 
 
-@nightly
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("kind", ["StatefulSet", "Deployment"])
 def test_a_scale_up_gives_no_pass(namespace, kind):
     """The new pod could have hidden the fault from the clients."""
@@ -135,20 +128,19 @@ def test_a_scale_up_gives_no_pass(namespace, kind):
     assert (run.wait(), "scale-up" in system.output) == (2, True), system.output
 
 
-@nightly
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("stopped", ["echo-0", "echo-1"])
 def test_a_probe_through_a_service_does_not_stay_with_a_healthy_pod(namespace, stopped):
     """The Service keeps sending half of all new connections to the stopped member."""
     careless = service()
     careless["spec"] |= {"publishNotReadyAddresses": True, "ipFamilyPolicy": "SingleStack"}
-    up = {"probe": {"http": {"url": THROUGH_SERVICE}, "every": "250ms", "timeout": "1s", "need": "all"}}
     scenario = {"objectives": [{"stay": "up", "during": "hold", "allowed": "10%", "tolerate": "0s"}]}
     system = EchoSystem(namespace, workload(), careless)
-    system.describe(step("stop", "15s", on=stopped), scenario=scenario, file={"indicators": {"up": up}})
+    system.describe(step("stop", "15s", on=stopped), scenario=scenario, file=service_probe(every="500ms", need="all"))
     assert system.run("run") == 1, system.output
 
 
-@nightly
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("fault", ["kill", "restart", "stop"])
 def test_recovery_counts_from_a_start_that_crashes_at_once(namespace, fault):
     """The second and third starts fail, and the kubelet's back-off delays the one that works."""
@@ -158,68 +150,17 @@ def test_recovery_counts_from_a_start_that_crashes_at_once(namespace, fault):
     assert system.run("run") == 1, system.output
 
 
-@nightly
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("fault", "limit", "code"), [("kill", "2s", 2), ("kill", "25s", 0), ("restart", "6s", 0)])
 def test_a_pre_stop_sleep_does_not_fail_a_crash(namespace, fault, limit, code):
     """The dead member stays in the Service during the sleep, which a real crash would not run."""
     single = service()
     single["spec"]["ipFamilyPolicy"] = "SingleStack"
     system = EchoSystem(namespace, workload(container(lifecycle={"preStop": {"sleep": {"seconds": 8}}})), single)
-    up = {"probe": {"http": {"url": THROUGH_SERVICE}, "every": "500ms", "timeout": "1s"}}
     scenario = {"objectives": [{"converge": "up", "within": limit, "disturbance": "optional"}]}
-    system.describe(step(fault, "4s"), scenario=scenario, file={"indicators": {"up": up}}, lever_timeout="6s")
+    system.describe(step(fault, "4s"), scenario=scenario, file=service_probe(every="500ms", timeout="1s"), lever_timeout="6s")
     assert (system.run("run"), "preStop sleep" in system.output) == (code, fault == "kill"), system.output
     assert "→ invalid" not in system.output
-
-
-@nightly
-@pytest.mark.parametrize(("kind", "unready_s", "code"), [("StatefulSet", 20, 1), ("Deployment", 20, 1), ("StatefulSet", 1, 0)])
-def test_a_starter_scenario_measures_an_exec_readiness_probe(namespace, kind, unready_s, code):
-    """The member accepts connections long before its pod is Ready."""
-    script = f"(sleep {unready_s}; : >/ready) & exec python3 -m http.server 8000"
-    probe = {"exec": {"command": ["sh", "-c", "test -e /ready"]}, "periodSeconds": 1, "timeoutSeconds": 5}
-    system = EchoSystem(namespace, workload(container(command=["sh", "-c", script], readinessProbe=probe), kind=kind))
-    namespace.wait_ready(f"{kind.lower()}/echo")
-    init_as_viewer(namespace, system.folder, f"--from={kind.lower()}/echo")
-    file = system.folder / "chaos-scenarios.yaml"
-    file.write_text(re.sub(r"all-ready, within: \d+s", "all-ready, within: 12s", file.read_text()))
-    assert system.run("run", "--tag=smoke", "--out=out", KUBECONFIG=str(namespace.kubeconfig)) == code, system.output
-    (verdict,) = (json.loads(one.read_text()) for one in system.folder.glob("out/runs/*/*/verdict.json"))
-    assert [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"] == ["recover-all-ready"] * code
-    system.assert_nothing_left()
-
-
-@nightly
-@pytest.mark.parametrize(("period_s", "threshold", "in_sidecar"), [(10, 6, False), (2, 25, False), (5, 10, True)])
-def test_a_starter_scenario_outlasts_the_failure_threshold(namespace, period_s, threshold, in_sidecar):
-    """The readiness probe begins to fail soon after the restart, but the pod stays Ready until after the limit."""
-    script = "(mkdir /data/started || { sleep 14; : >/data/stuck; }) & exec python3 -m http.server 8000"
-    check = {"exec": {"command": ["sh", "-c", "test ! -e /data/stuck"]}}
-    probe = {"readinessProbe": check | {"periodSeconds": period_s, "failureThreshold": threshold}}
-    main = container(command=["sh", "-c", script])
-    containers = [main, container("side", command=["sleep", "999"]) | probe] if in_sidecar else [main | probe]
-    system = EchoSystem(namespace, workload(*containers, replicas=1, terminationGracePeriodSeconds=1))
-    namespace.wait_ready("statefulset/echo")
-    init_as_viewer(namespace, system.folder, "--from=statefulset/echo")
-    admin = {"KUBECONFIG": str(namespace.kubeconfig)}
-    assert system.run("run", "--tag=smoke", "--out=out", **admin) == 3, system.output
-    (verdict,) = (json.loads(one.read_text()) for one in system.folder.glob("out/runs/*/*/verdict.json"))
-    assert "recover-all-ready" in [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"]
-    namespace.kubectl("delete", "pod", "echo-0")
-    namespace.wait_ready("statefulset/echo")
-    assert system.run("recover", "out", "--wait=3m", **admin) == 0, system.output
-
-
-@nightly
-def test_a_crash_loop_after_the_run_is_dirty(namespace):
-    """After the first crash, the member serves for eight seconds at a time."""
-    script = "python3 -m http.server 8000 & if [ -e /data/lock ]; then sleep 8; exit 1; fi; : >/data/lock; wait"
-    system = EchoSystem(namespace, workload(container(command=["sh", "-c", script]), replicas=1))
-    system.describe(step("kill"), scenario={"objectives": [{"recover": "up", "within": "20s"}]})
-    assert (system.run("run"), "keeps crashing" in system.output) == (3, True), system.output
-    namespace.kubectl("delete", "pod", "echo-0", "--grace-period=1")
-    namespace.wait_ready("statefulset/echo")
-    assert system.run("recover", "echo.yaml", "--wait=3m") == 0, system.output
 
 
 def test_recover_explains_how_to_forget_a_dirty_system_that_was_deleted(namespace):
@@ -237,23 +178,13 @@ def test_recover_explains_how_to_forget_a_dirty_system_that_was_deleted(namespac
     assert system.run("recover", **admin) == 0, system.output
 
 
-@nightly
-def test_plan_warns_of_a_target_without_members(namespace):
-    """That is only a warning, because an earlier step may move a member there."""
-    system = EchoSystem(namespace)
-    for target in ({"zone": "nowhere"}, {"node": "none"}, {"labels": {"tier": "none"}}, {"names": ["echo-0"]}):
-        system.describe(step("pause") | {"target": target})
-        assert (system.run("plan"), "no member matches" in system.output) == (0, "names" not in target), system.output
-
-
-@nightly
 def test_the_environment_of_a_deleted_namespace_can_be_removed(namespace):
     """The advice of `recover` works."""
-    system, admin = EchoSystem(namespace).describe(step("pause")), {"KUBECONFIG": str(namespace.kubeconfig)}
+    system, admin = (
+        EchoSystem(namespace, workload(replicas=1)).describe(step("pause")),
+        {"KUBECONFIG": str(namespace.kubeconfig)},
+    )
     assert system.run("env", "up", "echo.yaml", **admin) == 0, system.output
     namespace.kubectl("delete", "namespace", namespace.name)
-    try:
-        assert (system.run("recover", "--env=echo.yaml", **admin), "env down" in system.output) == (3, True), system.output
-        assert system.run("env", "down", "echo", **admin) == 0, system.output
-    finally:
-        namespace.kubectl("create", "namespace", namespace.name)
+    assert (system.run("recover", "--env=echo.yaml", **admin), "env down" in system.output) == (3, True), system.output
+    assert system.run("env", "down", "echo", **admin) == 0, system.output

@@ -15,10 +15,10 @@ SCRIPT = (
     "V=$(cat /version); if [ $V = once ] && grep -q once /data/starts; then echo fatal: migrated twice; exit 1; fi; "
     "if [ $V = broken ] || { grep -q one-way /data/starts && [ $V != one-way ]; }; then "
     "echo fatal: unreadable data; exit 1; fi; echo $V >> /data/starts; echo > /tmp/index.html; "
-    "trap exit TERM; httpd -p 8000 -h /tmp; touch /tmp/ready; sleep 8 & wait; "
+    "trap exit TERM; httpd -p 8000 -h /tmp; touch /tmp/ready; sleep 12 & wait; "
     "case $V in turns-unready) rm /tmp/ready;; dies-later) echo fatal: late crash; exit 1;; esac; sleep 9999 & wait"
 )
-PROBE = {"exec": {"command": ["sh", "-c", "test -e /tmp/ready"]}, "periodSeconds": 1, "timeoutSeconds": 5}
+PROBE = {"httpGet": {"port": 8000, "path": "/ready"}, "periodSeconds": 1, "timeoutSeconds": 5}
 ALL = {"fault": "upgrade", "target": {"share": "100%"}}
 ONE = {"fault": "upgrade", "target": {"count": 1}}
 BACK = ALL | {"with": {"to": "old"}}
@@ -29,11 +29,11 @@ def image(namespace, version: str) -> str:
     return namespace.cluster.add_image(f"localhost/versioned:{version}", files={"/version": version})
 
 
-def start_system(namespace, kind: str = "StatefulSet", *, ordered: bool = False, **pod) -> EchoSystem:
-    """Start two members of version 1, which append their version to one file at each start."""
+def start_system(namespace, kind: str = "StatefulSet", *, replicas: int = 1, ordered: bool = False, **pod) -> EchoSystem:
+    """Start members of version 1, which append their version to one file at each start."""
     data = {"name": "data", "hostPath": {"path": str(namespace.kubeconfig.parent / "data"), "type": "DirectoryOrCreate"}}
     main = container(image=image(namespace, "1"), command=["sh", "-c", SCRIPT], readinessProbe=PROBE)
-    manifest = workload(main, kind=kind, volumes=[data], **pod)
+    manifest = workload(main, kind=kind, replicas=replicas, volumes=[data], **pod)
     manifest["spec"] |= {"podManagementPolicy": "OrderedReady"} if ordered else {}
     return EchoSystem(namespace, manifest)
 
@@ -51,8 +51,8 @@ def workloads(namespace) -> list:
 @pytest.mark.parametrize("kind", ["StatefulSet", "Deployment"])
 def test_pods_are_replaced_one_at_a_time_and_the_workload_is_restored(namespace, kind):
     """The cluster stays mixed during the wait, and no rollout follows the run."""
-    system = start_system(namespace, kind).describe(
-        ONE, {"wait": "5s"}, BACK, ALL, upgrade={"to": {"image": image(namespace, "2")}}
+    system = start_system(namespace, kind, replicas=2).describe(
+        ONE, {"wait": "2s"}, BACK, ALL, upgrade={"to": {"image": image(namespace, "2")}}
     )
     before = workloads(namespace)
     assert system.run("run") == 2
@@ -75,21 +75,28 @@ def test_a_run_deploys_the_old_version_from_its_manifests(namespace):
         ALL, namespace=None, deploy={"manifests": ["echo.json"]}, upgrade={"from": {"image": image(namespace, "0")}}
     )
     assert system.run("run") == 0, system.output
-    assert starts(system)[2:] == [*"00", *"11"]
+    assert starts(system)[:3] == [*"101"]  # the first start is that of the test's own deployment
 
 
-def test_a_new_version_that_crashes_fails_and_is_removed(namespace):
-    """The output quotes the container's error."""
-    system = start_system(namespace).describe(ALL, upgrade={"to": {"image": image(namespace, "broken")}}, **QUICK)
+@pytest.mark.sample("the migration failed")
+@pytest.mark.parametrize("error", ["unreadable data", "the migration failed"])
+def test_a_new_version_that_cannot_start_fails_and_is_removed(namespace, error):
+    """The output quotes the error of the member's container or of its init container, and blames the new build."""
+    script = "grep -q 1 /version || { echo fatal: the migration failed; exit 1; }"
+    migration = container("migrate", image=image(namespace, "1"), command=["sh", "-c", script])
+    system = start_system(namespace, initContainers=[migration] * ("migration" in error))
+    system.describe(ALL, upgrade={"to": {"image": image(namespace, "broken")}}, **QUICK)
     before = workloads(namespace)
-    assert system.run("run", "--allow-upgrade") == 1, system.output
-    assert "fatal: unreadable data" in system.output
+    assert system.run("run", "--allow-upgrade", "--out=out") == 1, system.output
+    assert f"fatal: {error}" in system.output
+    (run,) = json.loads((system.folder / "out/verdict.json").read_bytes())["runs"]
+    assert len(set(run["binaries"].values()) - {*run["upgraded_from"].values(), ""}) == 1
     assert workloads(namespace) == before
     system.assert_nothing_left()
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("steps", [[ALL], [ALL, BACK]])
+@pytest.mark.parametrize("steps", [[ALL, BACK], [ALL]])
 def test_an_irreversible_upgrade_blocks_runs_until_it_is_accepted(namespace, steps):
     """Restoring the template would start a rollout of a version that cannot start."""
     new = image(namespace, "one-way")
@@ -106,11 +113,13 @@ def test_an_irreversible_upgrade_blocks_runs_until_it_is_accepted(namespace, ste
     namespace.wait_ready("statefulset/echo")
 
 
-@pytest.mark.sample(1)
+@pytest.mark.sample("Deployment")
 @pytest.mark.parametrize("kind", ["StatefulSet", "Deployment"])
 def test_another_machine_restores_the_first_version(namespace, kind):
     """The runner and its watchdog are killed while the cluster is mixed."""
-    system = start_system(namespace, kind).describe(ONE, {"wait": "1m"}, upgrade={"to": {"image": image(namespace, "2")}})
+    system = start_system(namespace, kind, replicas=2).describe(
+        ONE, {"wait": "1m"}, upgrade={"to": {"image": image(namespace, "2")}}
+    )
     before, run = workloads(namespace), system.start("run", "--allow-upgrade", "--out=out")
     system.wait_for_event("revert.done")
     record = read_events(system.folder / "out/runs/trial/001")
@@ -120,6 +129,7 @@ def test_another_machine_restores_the_first_version(namespace, kind):
     with contextlib.suppress(ProcessLookupError):
         os.kill(record.started.pid, signal.SIGKILL)
     run.wait()
+    system.expire_lease()
     assert system.run("recover", "echo.yaml", "--accept", "--wait=2m") != 0
     assert "runs both versions" in system.output
     elsewhere = str(system.folder / "elsewhere")
@@ -129,25 +139,12 @@ def test_another_machine_restores_the_first_version(namespace, kind):
     system.assert_nothing_left()
 
 
-def test_a_failing_migration_in_an_init_container_fails_as_the_new_build(namespace):
-    """The member's own container never starts."""
-    script = "grep -q 1 /version || { echo fatal: the migration failed; exit 1; }"
-    migration = container("migrate", image=image(namespace, "1"), command=["sh", "-c", script])
-    system = start_system(namespace, initContainers=[migration])
-    system.describe(ALL, upgrade={"to": {"image": image(namespace, "2")}}, **QUICK)
-    assert system.run("run", "--allow-upgrade", "--out=out") == 1, system.output
-    assert "fatal: the migration failed" in system.output
-    (run,) = json.loads((system.folder / "out/verdict.json").read_bytes())["runs"]
-    assert len(set(run["binaries"].values()) - {*run["upgraded_from"].values(), ""}) == 1
-    system.assert_nothing_left()
-
-
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(("new", "reason"), [("turns-unready", "no longer ready"), ("dies-later", "late crash")])
 def test_a_rollback_does_not_hide_a_canary_that_broke_later(namespace, new, reason):
     """The first version fails only the pod's readiness probe. The second is restarted by the kubelet."""
     system = start_system(namespace).describe(
-        ONE, {"wait": "14s"}, BACK, upgrade={"to": {"image": image(namespace, new)}}, **QUICK
+        ONE, {"wait": "18s"}, BACK, upgrade={"to": {"image": image(namespace, new)}}, **QUICK
     )
     assert (system.run("run", "--allow-upgrade"), reason in system.output) == (1, True), system.output
     system.assert_nothing_left()
@@ -158,7 +155,7 @@ def test_a_rollback_does_not_hide_a_canary_that_broke_later(namespace, new, reas
 def test_a_blocked_rollback_keeps_the_old_version_selected(namespace, then):
     """An earlier pod breaks beside the canary. Deleting that pod must not spread the new version."""
     canary = {"fault": "upgrade", "target": {"names": ["echo-1"]}}
-    system = start_system(namespace, ordered=True)
+    system = start_system(namespace, replicas=2, ordered=True)
     system.describe(canary, {"wait": "8s"}, *then, upgrade={"to": {"image": image(namespace, "2")}}, **QUICK)
     before, run = workloads(namespace), system.start("run", "--allow-upgrade", "--out=out")
     system.wait_for_event("revert.done")

@@ -5,23 +5,26 @@ import http.client
 import json
 import os
 import shutil
-import signal
 import socket
 import ssl
 import subprocess
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
+import yaml
+
 from meshkit_chaos.environments.network.isolated.namespaces import CLONE_NEWNET, OWN_NETWORK, enter_namespace
 from tests.support.environments.cluster.cluster_images import Files, image_archive
+from tests.support.environments.polling import eventually
 
 CONTROL_PLANE = "control-plane"
 ZONES = {"n1": "z1", "n2": "z1", "n3": "z2"}
 CGROUPS = Path("/sys/fs/cgroup")
+_CLUSTER_WIDE = ("Cluster", "CustomResourceDefinition", "ValidatingAdmissionPolicy")
+_RUNNING = ("apis/apps/v1/{}/statefulsets", "apis/apps/v1/{}/deployments", "apis/apps/v1/{}/replicasets", "api/v1/{}/services")
 
 
 def kubernetes_program(name: str) -> Path:
@@ -36,19 +39,6 @@ def output_of(*words: object, stdin: str | bytes = b"", check: bool = True) -> s
     done = subprocess.run([*map(str, words)], input=data, capture_output=True, check=False, timeout=300, env=variables)
     assert not check or done.returncode == 0, f"{words}: {done.stderr.decode(errors='replace')}"
     return done.stdout.decode(errors="replace")
-
-
-def eventually[T](check: Callable[[], T | None], *, what: str | Callable[[], str], within: float = 180) -> T:
-    """Poll ``check`` until it returns a true value, and return that. A failed command or request counts as false."""
-    deadline, failure = time.monotonic() + within, ""
-    while True:
-        try:
-            if found := check():
-                return found
-        except (AssertionError, OSError) as error:
-            failure = str(error)
-        assert time.monotonic() < deadline, f"not within {within:g} s: {what if isinstance(what, str) else what()}\n{failure}"
-        time.sleep(0.2)
 
 
 def process_status(pid: int) -> dict[str, str]:
@@ -139,9 +129,10 @@ class Cluster:
 
     @contextlib.contextmanager
     def response(self, method: str, path: str, body: dict | None = None) -> Iterator[http.client.HTTPResponse]:
-        """Send a request as the administrator, and assert that it succeeds."""
+        """Send a request as the administrator, and assert that it succeeds. PATCH is a server-side apply."""
         with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", self.port, context=self._tls, timeout=120)) as api:
-            api.request(method, path, body and json.dumps(body), {"Content-Type": "application/json"})
+            content_type = "application/apply-patch+yaml" if method == "PATCH" else "application/json"
+            api.request(method, path, body and json.dumps(body), {"Content-Type": content_type})
             with api.getresponse() as response:
                 assert response.status < 300, f"{method} {path}: {response.read().decode()}"
                 yield response
@@ -174,32 +165,22 @@ class Cluster:
     def add_image(
         self, name: str, *, programs: Sequence[str] = (), files: Files | None = None, command: Sequence[str] = ("sh",)
     ) -> str:
-        """Build an image such as ``localhost/NAME:1`` on top of busybox, load it on every node, and return its name."""
+        """Build an image such as ``localhost/NAME:1`` on top of busybox, load it on every node, and return its name.
+
+        An image with that name is built only once, so the name must determine the content.
+        """
+        if (loaded := self.folder / f"{name.replace('/', '-')}.loaded").exists():
+            return name
         archive = image_archive(name, programs=programs, files=files or {}, command=command)
         load = ("ctr", "--namespace=k8s.io", "images", "import", "-")
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda node: self.run_on(node, *load, stdin=archive), ZONES))
+        loaded.touch()
         return name
 
     def daemon_pid(self, machine: str, program: str) -> int:
         """Return the host's pid of a daemon, such as a node's kubelet."""
         return int(output_of("pgrep", "--parent", self.machines[machine], "--exact", program[:15]))  # the kernel cuts names
-
-    @contextlib.contextmanager
-    def _stalled(self, machine: str, program: str) -> Iterator[None]:
-        pid = self.daemon_pid(machine, program)
-        try:
-            os.kill(pid, signal.SIGSTOP)
-            eventually(lambda: process_status(pid)["State"].startswith("T"), what=f"{program} stops")
-            yield
-        finally:
-            os.kill(pid, signal.SIGCONT)
-
-    def stalled_kubelet(self, node: str) -> contextlib.AbstractContextManager[None]:
-        return self._stalled(node, "kubelet")
-
-    def stalled_api_server(self) -> contextlib.AbstractContextManager[None]:
-        return self._stalled(CONTROL_PLANE, "kube-apiserver")
 
     def wait_for_nodes(self) -> None:
         """Wait until every node is ready and has no taints."""
@@ -222,17 +203,31 @@ class Namespace:
     cluster: Cluster
     name: str
     kubeconfig: Path
+    _cluster_wide: list[str] = field(default_factory=list)
 
     def kubectl(self, *words: object, **options) -> str:
         return self.cluster.kubectl(f"--namespace={self.name}", *words, **options)
 
-    def apply(self, manifests: str | Path | dict | Sequence[dict]) -> None:
-        """Apply YAML text, a file, an object or a list of objects."""
-        if isinstance(manifests, Path):
-            manifests = manifests.read_text()
-        elif not isinstance(manifests, str):
-            manifests = "\n---\n".join(map(json.dumps, [manifests] if isinstance(manifests, dict) else manifests))
-        self.kubectl("apply", "--filename=-", stdin=f"---\n{manifests}")
+    def apply(self, manifests: str | dict | Sequence[dict]) -> None:
+        """Apply YAML text, an object or a list of objects."""
+        if isinstance(manifests, str):
+            manifests = list(filter(None, yaml.safe_load_all(manifests)))
+        for manifest in [manifests] if isinstance(manifests, dict) else manifests:
+            version, kind, metadata = manifest["apiVersion"], manifest["kind"], manifest["metadata"]
+            scope = "" if kind.startswith(_CLUSTER_WIDE) else f"/namespaces/{metadata.get('namespace', self.name)}"
+            plural = f"{kind.lower()}s".replace("policys", "policies")
+            path = f"/{'apis' if '/' in version else 'api'}/{version}{scope}/{plural}/{metadata['name']}"
+            self.cluster.request("PATCH", f"{path}?fieldManager=test&force=true", manifest)
+            if not scope:
+                self._cluster_wide.append(path)
+
+    def clear(self) -> None:
+        """Delete everything that uses CPU time. Deleting the namespace would make its controller list every type."""
+        own = f"namespaces/{self.name}"
+        for path in (*(f"/{collection.format(own)}" for collection in _RUNNING), *self._cluster_wide):
+            with contextlib.suppress(AssertionError):  # it is already gone
+                self.cluster.request("DELETE", path)
+        self.cluster.request("DELETE", f"/api/v1/{own}/pods", {"gracePeriodSeconds": 1})
 
     def get(self, kind: str, name: str = "") -> dict:
         """Return an object, or without a name the list, which has ``items``."""
@@ -257,7 +252,8 @@ class Namespace:
 
     def kubeconfig_for(self, service_account: str) -> Path:
         """Write a kubeconfig with only the rights of an existing service account."""
-        token = self.kubectl("create", "token", service_account, "--duration=24h").strip()
+        account = f"/api/v1/namespaces/{self.name}/serviceaccounts/{service_account}"
+        token = self.cluster.request("POST", f"{account}/token", {"spec": {"expirationSeconds": 86400}})["status"]["token"]
         path = self.kubeconfig.with_name(f"{self.name}-{service_account}.kubeconfig")
         return self.cluster.write_kubeconfig(path, namespace=self.name, token=token)
 

@@ -11,13 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.environments.cluster.cluster_access import ZONES, Cluster, Namespace, eventually
+from tests.support.environments.cluster.cluster_access import ZONES, Cluster, Namespace
 from tests.support.environments.cluster.private_cluster import missing_requirements, start_keeper
-
-
-def skip_without_requirements() -> None:
-    if missing := missing_requirements():
-        pytest.skip(f"needs {', '.join(missing)}; .ci/run installs the programs")
+from tests.support.environments.polling import eventually
 
 
 @contextlib.contextmanager
@@ -30,7 +26,8 @@ def _locked(path: Path, mode: int = fcntl.LOCK_EX) -> Iterator[None]:
 @pytest.fixture(scope="session")
 def started_cluster(tmp_path_factory: pytest.TempPathFactory, pytestconfig: pytest.Config) -> Cluster:
     """The run's cluster, without a lock. The keeper removes the cluster after pytest's main process ends."""
-    skip_without_requirements()
+    if missing := missing_requirements():
+        pytest.skip(f"needs {', '.join(missing)}; .ci/install installs the programs")
     if existing := os.environ.get("MESHKIT_CHAOS_TEST_CLUSTER"):
         return Cluster.attach(Path(existing))
     is_worker, temporary = hasattr(pytestconfig, "workerinput"), tmp_path_factory.getbasetemp()
@@ -72,7 +69,5 @@ def namespace(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
     eventually(lambda: cluster.request("GET", f"{path}/serviceaccounts/default"), what="the default service account exists")
-    yield Namespace(cluster, name, kubeconfig)
-    with contextlib.suppress(AssertionError):  # the test may have deleted the namespace
-        cluster.request("DELETE", path)
-        cluster.request("DELETE", f"{path}/pods", {"gracePeriodSeconds": 1})  # frees the CPU for the next test
+    yield (created := Namespace(cluster, name, kubeconfig))
+    created.clear()

@@ -8,15 +8,22 @@ from tests.support.environments.cluster.cluster_access import (
     CONTROL_PLANE,
     ZONES,
     Cluster,
-    eventually,
     kubernetes_program,
     output_of,
 )
 from tests.support.environments.cluster.cluster_images import SANDBOX_IMAGE, standard_images
+from tests.support.environments.polling import eventually
 
 CNI_PLUGINS = "/usr/lib/cni"
 _CONTROL_ADDRESSES = ("10.77.0.1", "fd00:77::1")
 _SERVICE_RANGES = ("10.96.0.0/16", "fd00:96::/112")
+_GO_SETTINGS = "GOGC=400 GOMAXPROCS=1"
+"""Otherwise the daemons spend much of their CPU time on collecting garbage and on waking idle threads."""
+_CONTROLLERS = (
+    "clusterrole-aggregation", "deployment", "disruption", "endpointslice", "garbage-collector", "namespace", "node-lifecycle",
+    "persistentvolume-binder", "persistentvolume-protection", "persistentvolumeclaim-protection", "replicaset", "resourcequota",
+    "root-ca-certificate-publisher", "serviceaccount", "statefulset", "taint-eviction",
+)  # fmt: skip
 _KUBELET_SYSCTLS = {
     "kernel/keys/root_maxbytes": 25_000_000,
     "kernel/keys/root_maxkeys": 1_000_000,
@@ -64,7 +71,7 @@ def _write(path: Path, content: str | dict) -> Path:
 
 def _daemon(cluster: Cluster, machine: str, program: str | Path, *options: str) -> None:
     """Start a program in the cluster's folder, as a child of the machine's init process."""
-    script = f'cd "$0" && exec setsid --fork env -i PATH="$PATH" "$@" >{machine}-{Path(program).name}.log 2>&1'
+    script = f'cd "$0" && exec setsid --fork env -i PATH="$PATH" {_GO_SETTINGS} "$@" >{machine}-{Path(program).name}.log 2>&1'
     cluster.run_on(machine, "sh", "-c", script, cluster.folder, program, *options)
 
 
@@ -107,7 +114,8 @@ def _write_credentials(cluster: Cluster) -> None:
 def _start_api_server(cluster: Cluster) -> None:
     # The API server uses the relay's port number, so that one kubeconfig works inside and outside.
     cluster.run_on(CONTROL_PLANE, "sysctl", f"net.ipv4.ip_local_reserved_ports={cluster.port}")
-    _daemon(cluster, CONTROL_PLANE, kubernetes_program("etcd"), "--data-dir=/run/etcd")
+    quiet = ("--unsafe-no-fsync", "--heartbeat-interval=1000", "--election-timeout=5000", "--log-level=error")
+    _daemon(cluster, CONTROL_PLANE, kubernetes_program("etcd"), "--data-dir=/run/etcd", *quiet)
     _daemon(
         cluster,
         CONTROL_PLANE,
@@ -118,6 +126,8 @@ def _start_api_server(cluster: Cluster) -> None:
         f"--service-cluster-ip-range={','.join(_SERVICE_RANGES)}",
         "--allow-privileged",
         "--authorization-mode=RBAC",
+        "--enable-priority-and-fairness=false",
+        "--feature-gates=SizeBasedListCostEstimate=false",
         "--client-ca-file=ca.crt",
         "--tls-cert-file=api.crt",
         "--tls-private-key-file=api.key",
@@ -133,7 +143,8 @@ def _start_api_server(cluster: Cluster) -> None:
 def _start_controllers(cluster: Cluster) -> None:
     shared = ("--kubeconfig=internal.kubeconfig", "--leader-elect=false", "--secure-port=0", "--kube-api-qps=200")
     files = ("--root-ca-file=ca.crt", "--service-account-private-key-file=accounts.key", "--flex-volume-plugin-dir=/run/flex")
-    _daemon(cluster, CONTROL_PLANE, kubernetes_program("kube-controller-manager"), *shared, *files)
+    controllers = f"--controllers={','.join(f'{name}-controller' for name in _CONTROLLERS)}"
+    _daemon(cluster, CONTROL_PLANE, kubernetes_program("kube-controller-manager"), *shared, *files, controllers)
     _daemon(cluster, CONTROL_PLANE, kubernetes_program("kube-scheduler"), *shared)
     zones = "kubernetes cluster.local in-addr.arpa ip6.arpa {\nkubeconfig internal.kubeconfig test\nttl 1\n}"
     _write(cluster.folder / "Corefile", f". {{\n{zones}\n}}\n")
@@ -191,6 +202,7 @@ def _start_kubelet(cluster: Cluster, node: str) -> None:
         "evictionHard": {"nodefs.available": "100Mi"},
         "failSwapOn": False,
         "imageGCHighThresholdPercent": 100,  # a deleted image could not be pulled again
+        "localStorageCapacityIsolation": False,
         "makeIPTablesUtilChains": False,
         "oomScoreAdj": 0,
         "resolvConf": "",
@@ -202,6 +214,7 @@ def _start_kubelet(cluster: Cluster, node: str) -> None:
         kubernetes_program("kubelet"),
         f"--config={_write(cluster.folder / node / 'kubelet.json', config)}",
         "--kubeconfig=internal.kubeconfig",
+        "--housekeeping-interval=1m",  # cAdvisor reads every cgroup of the machine
         f"--node-ip={','.join(_addresses(node))}",
         f"--node-labels=topology.kubernetes.io/zone={ZONES[node]}",
     )

@@ -2,11 +2,11 @@
 
 import asyncio
 import contextlib
+import itertools
 import json
 import os
+import signal
 import socket
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,7 +17,9 @@ from meshkit_chaos.environments.network.isolated.namespaces import CLONE_NEWNET,
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.scenario.input_files import load_environment_file, load_scenarios_for
 from meshkit_chaos.slo import Duration
-from tests.support.environments.cluster.cluster_access import Namespace, eventually
+from tests.support.environments.cluster.cluster_access import Namespace
+from tests.support.environments.forked_command import ForkedCommand
+from tests.support.environments.polling import eventually
 
 HELPER = "localhost/helper:1"
 RESTRICTED = {
@@ -27,6 +29,9 @@ RESTRICTED = {
     "capabilities": {"drop": ["ALL"]},
     "seccompProfile": {"type": "RuntimeDefault"},
 }
+REQUESTS = {"cpu": "20m", "memory": "32Mi"}
+LIMITED = {"requests": REQUESTS, "limits": {"cpu": "1", "memory": "128Mi"}}
+"""Not the default, because a memory limit makes most runs start a pod that measures the free memory."""
 URL = "http://${member.host}:${member.port.http}/"
 PORTS = [{"name": "http", "port": 80, "targetPort": "http"}, {"name": "udp", "port": 90, "targetPort": 9000, "protocol": "UDP"}]
 
@@ -37,13 +42,14 @@ def container(name: str = "main", **fields) -> dict:
         "image": HELPER,
         "command": ["python3", "-S", "-c", Path(__file__).with_name("echo_member.py").read_text()],
         "ports": [{"name": "http", "containerPort": 8000}] if name == "main" else [],
-        "resources": {"requests": {"cpu": "20m", "memory": "32Mi"}, "limits": {"cpu": "1", "memory": "128Mi"}},
+        "resources": {"requests": REQUESTS},
         "volumeMounts": [{"name": "data", "mountPath": "/data"}],
     } | fields
 
 
 def workload(*containers: dict, name: str = "echo", kind: str = "StatefulSet", replicas: int = 2, **pod) -> dict:
     pod = {"containers": containers or [container()], "volumes": [{"name": "data", "emptyDir": {}}]} | pod
+    pod["automountServiceAccountToken"] = False
     spec = {"replicas": replicas, "selector": {"matchLabels": {"app": name}}}
     spec["template"] = {"metadata": {"labels": {"app": name}}, "spec": pod}
     spec |= {"podManagementPolicy": "Parallel"} if kind == "StatefulSet" else {}
@@ -57,6 +63,11 @@ def service(name: str = "echo", *, pod: str = "") -> dict:
     return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
 
 
+def service_probe(url: str = "http://echo.${member.namespace}.svc/", **keys: str) -> dict:
+    """Return scenario file keys that probe a Service. Its requests pass through four daemons, so they need generous times."""
+    return {"indicators": {"up": {"probe": {"http": {"url": url}, "every": "1s", "timeout": "2s"} | keys}}}
+
+
 def budget(unavailable: int) -> dict:
     spec = {"maxUnavailable": unavailable, "selector": {"matchLabels": {"app": "echo"}}}
     return {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "echo"}, "spec": spec}
@@ -67,6 +78,17 @@ def step(fault: str, hold: str = "2s", *, on: str = "echo-0", **parameters) -> d
     return {"fault": fault, "target": {"names": [on]}, **held, **({"with": parameters} if parameters else {})}
 
 
+def send(pid: int, number: signal.Signals) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, number)
+
+
+def grant_view(namespace: Namespace) -> Path:
+    """Return a kubeconfig that can only read the namespace."""
+    namespace.kubectl("create", "rolebinding", "viewer", "--clusterrole=view", f"--serviceaccount={namespace.name}:default")
+    return namespace.kubeconfig_for("default")
+
+
 class EchoSystem:
     """The system in one namespace. After ``describe``, the tool has only the rights that ``env rbac`` prints."""
 
@@ -75,6 +97,7 @@ class EchoSystem:
         if level:
             namespace.kubectl("label", "namespace", namespace.name, f"pod-security.kubernetes.io/enforce={level}")
         self.manifests = manifests or (workload(),)
+        self._accounts = (f"chaos-{number}" for number in itertools.count())
         namespace.apply(self.manifests)
 
     def describe(self, *steps: dict, scenario: dict | None = None, file: dict | None = None, **keys) -> EchoSystem:
@@ -83,10 +106,12 @@ class EchoSystem:
         environment = {"version": 1, "name": "echo", "kind": "kubernetes", "namespace": self.namespace.name}
         environment["members"] = {workloads[0]["kind"].lower(): "echo", "count": workloads[0]["spec"]["replicas"]}
         environment |= {"helper_image": HELPER, "ports": {"http": 8000, "udp": 9000}, "lever_timeout": "20s"}
+        if not any(manifest["kind"] == "Service" for manifest in self.manifests):
+            environment["reach"] = "direct"  # requests through the API server cost more CPU time, and are often late
         environment["ready"] = {"http": {"url": URL}, "within": "1m"}
         environment["accept_risks"] = ["data-loss", "pod-replacement", "unmeasured-memory", "unseen-outage"]
         trial = {"id": "trial", "title": "Trial", "steps": steps, "rollback": {"within": "90s"}, "timeout": "30m"}
-        trial["steady_state"] = {"for": "1500ms", "within": "1m", "indicators": ["up"]}
+        trial["steady_state"] = {"for": "2s", "within": "1m", "indicators": ["up"]}
         trial["objectives"] = [{"recover": "up", "within": "10s", "disturbance": "optional"}]
         up = {"probe": {"http": {"url": URL}, "every": "500ms", "timeout": "1s", "need": "all"}}
         scenarios = {
@@ -100,17 +125,10 @@ class EchoSystem:
         self.description = load_environment_file(self.folder / "echo.yaml")
         chosen = load_scenarios_for(self.folder / "chaos-scenarios.yaml", self.description).scenarios
         self.plan = make_plan(chosen[0], self.description, capabilities_of(self.description), seed=1)
-        self.namespace.cluster.kubectl(
-            "apply",
-            "--filename=-",
-            stdin="\n".join(
-                map(
-                    json.dumps,
-                    DRIVER.build_permission_manifests(self.description, chosen, account=f"{self.namespace.name}:chaos"),
-                )
-            ),
-        )
-        os.environ["KUBECONFIG"] = str(self.namespace.kubeconfig_for("chaos"))  # the fixture restores it
+        account = next(self._accounts)  # a change to the last account's policies would take a second to apply
+        roles = DRIVER.build_permission_manifests(self.description, chosen, account=f"{self.namespace.name}:{account}")
+        self.namespace.apply(roles)
+        os.environ["KUBECONFIG"] = str(self.namespace.kubeconfig_for(account))  # the fixture restores it
         for one in workloads:
             self.namespace.wait_ready(f"{one['kind'].lower()}/{one['metadata']['name']}")
         return self
@@ -128,7 +146,7 @@ class EchoSystem:
             may_run=frozenset(),
         )
         self.environment = DRIVER.open(DRIVER.register(request), request.folder)
-        with asyncio.Runner() as self.runner:
+        with self.namespace.cluster.network(), asyncio.Runner() as self.runner:
             try:
                 self.runner.run(self.environment.claim(self.plan))
                 yield
@@ -142,11 +160,11 @@ class EchoSystem:
     def observe(self) -> dict:
         return self.runner.run(self.environment.observe())
 
-    def start(self, *words: str, **variables: str) -> subprocess.Popen:
+    def start(self, *words: str, **variables: str) -> ForkedCommand:
         """Start the tool. Its output goes to a file, because the watchdog would keep a pipe open."""
-        with (self.folder / "output").open("wb") as log:
-            argv = (sys.executable, "-m", "meshkit_chaos", *words)
-            return subprocess.Popen(argv, cwd=self.folder, env=os.environ | variables, stdout=log, stderr=log)
+        log = self.folder / "output"
+        with self.namespace.cluster.network():
+            return ForkedCommand(words, cwd=self.folder, env=os.environ | variables, stdout=log, stderr=log)
 
     def run(self, *words: str, **variables: str) -> int:
         return self.start(*words, **variables).wait()
@@ -163,6 +181,21 @@ class EchoSystem:
             what=lambda: self.output,
             within=90,
         )
+
+    def journal_pid(self, event: str) -> int:
+        """Return the process id in an event of the run in ``out``."""
+        (journal,) = self.folder.glob("out/runs/*/*/journal.jsonl")
+        return next(json.loads(text)["event"]["pid"] for text in journal.read_text().splitlines() if f'"{event}"' in text)
+
+    def expire_lease(self) -> None:
+        """Spare the half minute for which a dead run still holds its namespace."""
+        patch = '--patch={"spec": {"renewTime": "2000-01-01T00:00:00.000000Z"}}'
+        self.namespace.kubectl("patch", "lease", "meshkit-chaos", "--type=merge", patch)
+
+    def init(self, *options: str) -> None:
+        """Run ``init`` with an account that can only read."""
+        viewer = str(grant_view(self.namespace))
+        assert self.run("init", *options, "--helper-image", HELPER, KUBECONFIG=viewer) == 0, self.output
 
     def events(self, pod: str) -> list[str]:
         """Return the starts and SIGTERMs that a member has logged."""
@@ -210,4 +243,4 @@ class EchoSystem:
         return found
 
     def assert_nothing_left(self) -> None:
-        eventually(lambda: not self.find_leftovers(), what=lambda: str(self.find_leftovers()), within=5)
+        eventually(lambda: not self.find_leftovers(), what=lambda: str(self.find_leftovers()), within=30)

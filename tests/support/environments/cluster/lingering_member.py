@@ -1,4 +1,4 @@
-"""A leader that keeps serving for 14 seconds after SIGTERM. With BROKEN, it keeps leading and counts errors at the end."""
+"""A leader that keeps serving for LINGER seconds after SIGTERM. With BROKEN, it keeps leading and counts errors at the end."""
 
 import math
 import os
@@ -7,6 +7,7 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 BROKEN = bool(os.environ.get("BROKEN"))
+LINGER = int(os.environ.get("LINGER", "14"))
 terminated = [math.inf]
 
 
@@ -25,6 +26,6 @@ class Handler(BaseHTTPRequestHandler):
 
 if __name__ == "__main__":
     signal.signal(signal.SIGALRM, lambda *_: os._exit(0))
-    signal.signal(signal.SIGTERM, lambda *_: (terminated.append(time.monotonic()), signal.alarm(14)))
+    signal.signal(signal.SIGTERM, lambda *_: (terminated.append(time.monotonic()), signal.alarm(LINGER)))
     time.sleep(float(os.environ.get("START_DELAY", "0")))  # a slow start
     ThreadingHTTPServer(("", 8000), Handler).serve_forever()

@@ -1,34 +1,31 @@
 """Deploys the examples on the test cluster, and runs the commands that a new user would type."""
 
-import contextlib
 import os
 import re
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 from tests.support.environments.cluster.cluster_access import Namespace
+from tests.support.environments.cluster.echo_system import HELPER, grant_view
 from tests.support.paths import ROOT
 
-HELPER_IMAGE = "localhost/helper:1"
 EXAMPLES = {
     "etcd": ("etcd/kubernetes/k8s/etcd.yaml", "localhost/etcd:1", ("etcd",)),
     "redis-sentinel": ("redis-sentinel-kubernetes/redis.yaml", "localhost/redis:1", ("redis", "sentinel")),
-    "meshkit": ("meshkit-kubernetes/stand-in.yaml", HELPER_IMAGE, ("node", "leases")),
+    "meshkit": ("meshkit-kubernetes/stand-in.yaml", HELPER, ("node", "leases")),
 }
 """The manifest, image and StatefulSets for each pack."""
 
 
 def run_cli(folder: Path, kubeconfig: Path, *words: object) -> subprocess.CompletedProcess[str]:
     argv, variables = [sys.executable, "-m", "meshkit_chaos", *map(str, words)], os.environ | {"KUBECONFIG": str(kubeconfig)}
-    return subprocess.run(argv, cwd=folder, env=variables, capture_output=True, text=True, check=False)
+    return subprocess.run(argv, cwd=folder, env=variables, capture_output=True, text=True, check=False, start_new_session=True)
 
 
 def init_as_viewer(namespace: Namespace, folder: Path, *options: str) -> None:
     """Run ``init`` with an account that can only read."""
-    namespace.kubectl("create", "rolebinding", "viewer", "--clusterrole=view", f"--serviceaccount={namespace.name}:default")
-    done = run_cli(folder, namespace.kubeconfig_for("default"), "init", *options, "--helper-image", HELPER_IMAGE)
+    done = run_cli(folder, grant_view(namespace), "init", *options, "--helper-image", HELPER)
     assert done.returncode == 0, done.stderr
 
 
@@ -47,13 +44,9 @@ def deploy_and_init(namespace: Namespace, folder: Path, pack: str) -> None:
         namespace.wait_ready(f"statefulset/{name}")
 
 
-@contextlib.contextmanager
-def least_privilege(namespace: Namespace, folder: Path, *selection: str) -> Iterator[Path]:
-    """Yield a kubeconfig for the account from ``env rbac``. Its cluster-wide objects would outlive the namespace."""
+def least_privilege(namespace: Namespace, folder: Path, *selection: str) -> Path:
+    """Return a kubeconfig for the account from ``env rbac``."""
     printed = run_cli(folder, namespace.kubeconfig, "env", "rbac", *selection)
     assert printed.returncode == 0, printed.stderr
-    try:
-        namespace.apply(printed.stdout)
-        yield namespace.kubeconfig_for("meshkit-chaos")
-    finally:
-        namespace.kubectl("delete", "--filename=-", "--ignore-not-found", "--wait=false", stdin=printed.stdout)
+    namespace.apply(printed.stdout)
+    return namespace.kubeconfig_for("meshkit-chaos")

@@ -28,12 +28,13 @@ from tests.support.environments.cluster.cluster_access import (
     CONTROL_PLANE,
     ZONES,
     Cluster,
-    eventually,
     kubernetes_program,
     output_of,
 )
 from tests.support.environments.cluster.cluster_images import SYSTEM_PYTHON
 from tests.support.environments.cluster.cluster_startup import CNI_PLUGINS, start_cluster
+from tests.support.environments.polling import eventually
+from tests.support.paths import ROOT
 
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _STORAGE_CLASS = "local"
@@ -59,10 +60,10 @@ def missing_requirements() -> list[str]:
 def start_keeper(folder: Path, *, owner: int) -> Cluster:
     """Start a cluster that lasts until the process ``owner`` ends. The keeper's errors go to FOLDER.log."""
     log = folder.with_suffix(".log")
-    words = ["setsid", "--fork", sys.executable, __file__, folder, f"--owner={owner}"]
+    words = ["setsid", "--fork", sys.executable, "-m", __name__, folder, f"--owner={owner}"]
     with (
         log.open("wb") as errors,
-        subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors) as keeper,
+        subprocess.Popen(words, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors) as keeper,
     ):
         assert keeper.stdout.readline(), f"the cluster did not start:\n{log.read_text()}"
     return Cluster.attach(folder)
@@ -204,7 +205,7 @@ def main() -> None:
     parser.add_argument("--owner", type=int, metavar="PID", help="also stop when this process ends")
     arguments = parser.parse_args()
     if missing := missing_requirements():
-        parser.error(f"needs {', '.join(missing)}; .ci/run installs the programs")
+        parser.error(f"needs {', '.join(missing)}; .ci/install installs the programs")
     if any(arguments.folder.glob("*")):
         parser.error(f"{arguments.folder} is not empty")
     for number in _STOP_SIGNALS:

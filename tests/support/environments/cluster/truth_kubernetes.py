@@ -21,14 +21,15 @@ from tests.support.environments.cluster.cluster_access import (
     ZONES,
     Cgroup,
     Namespace,
-    eventually,
     output_of,
     process_status,
 )
 from tests.support.environments.cluster.echo_system import HELPER, container, workload
+from tests.support.environments.polling import eventually
 from tests.support.ground_truth.truth_cases import MEMBERS, Case, Trouble, case_of
+from tests.support.ground_truth.truth_laws import Result, Tally
 from tests.support.ground_truth.truth_oracle import Injection
-from tests.support.ground_truth.truth_real import MEMBER_PROGRAM, Director
+from tests.support.ground_truth.truth_real import MEMBER_PROGRAM, Director, run_case
 
 REACHES = ("proxy", "direct", "port-forward")
 DOWN, BACK = "down", "back"
@@ -138,7 +139,7 @@ class KubernetesDirector(Director):
         with super().prepared(), contextlib.ExitStack() as stack:
             rbac = (sys.executable, "-m", "meshkit_chaos", "env", "rbac", "--account=chaos")
             if roles := output_of("env", f"--chdir={self.folder}", *rbac, check=False):
-                self._cluster.kubectl("apply", "--filename=-", stdin=roles)
+                namespace.apply(roles)
             else:  # lint rejects some seeds, and the run reports why
                 yield {}
                 return
@@ -218,3 +219,15 @@ class KubernetesDirector(Director):
         last_beat = max(instant for instant in self._instants(effect.member) if instant < effect.down)
         complete = math.inf if requested.restart else effect.down
         return replace(requested, at=max(requested.at, last_beat), complete=complete, recovery_from=effect.back)
+
+
+def check_case(case: Case, folder: Path, namespace: Namespace, tally: Tally, *, reach: str) -> Result | None:
+    """Run a case and add it to the tally. It is confirmed if a daemon stalled and the oracle agrees with a verdict."""
+    folder.mkdir(exist_ok=True)
+    director = KubernetesDirector(case, folder, namespace, reach=reach)
+    if (result := run_case(director)) is not None:
+        tally.add(result)
+        pairs = {(result.finding(name)["verdict"], expected.passes) for name, expected in result.expectations.items()}
+        tally.counts["confirmed"] += bool(director.stalls and pairs & {("pass", True), ("fail", False)})
+        (folder / "truth.txt").write_text(f"{reach} {pairs}\n{case}\n{result.truth}\n{director.stalls}\n{tally}\n")
+    return result

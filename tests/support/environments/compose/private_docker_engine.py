@@ -1,9 +1,12 @@
 """A real Docker Engine for the tests, in its own network namespace, with images built from local programs."""
 
 import contextlib
+import http.client
 import json
 import os
 import shutil
+import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -19,6 +22,7 @@ from meshkit_chaos.environments.network.isolated.namespaces import CLONE_NEWNET,
 from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
 from tests.support.lab.lab_runs import wait_for
 
+_SERVICE_LABEL = "com.docker.compose.service"
 # A private /run hides the machine's Engine and containerd. `cat` holds the namespaces while the Engine restarts.
 _HOLDER = "ip link set lo up && mount -t tmpfs none /run && mount --make-rshared / && echo ready && exec cat"
 
@@ -56,7 +60,7 @@ class PrivateEngine:
     def started(cls) -> Iterator[PrivateEngine]:
         """Run an Engine with the basic images during the block, or skip the test."""
         if os.getuid() or not all(map(find_program, cls.programs)):
-            pytest.skip(f"needs root and {', '.join(cls.programs)}; .ci/run installs them")
+            pytest.skip(f"needs root and {', '.join(cls.programs)}; .ci/install installs them")
         engine = cls(Path(tempfile.mkdtemp(prefix="engine-", dir=os.environ.get("MESHKIT_CHAOS_ENGINE_IN"))))
         try:
             engine.start()
@@ -83,16 +87,34 @@ class PrivateEngine:
     def start(self, *options: str) -> None:
         places = {"config-file": "daemon.json", "data-root": "data", "exec-root": "exec", "pidfile": "pid"}
         options += tuple(f"--{option}={self.folder / name}" for option, name in places.items())
+        self._start_daemon(["dockerd", f"--host={self.variables['DOCKER_HOST']}", *options], {"GOGC": "400"})
+
+    def _start_daemon(self, words: list, variables: dict) -> None:
+        """Start a daemon that ends with this process. In a session of its own, it gets its own share of a busy CPU."""
         with (self.folder / "log").open("ab") as log:
-            words = [*self.inside, "dockerd", f"--host={self.variables['DOCKER_HOST']}", *options]
-            self._daemon = subprocess.Popen(words, stdout=log, stderr=log)
+            command = [*self.inside, "setpriv", "--pdeathsig=TERM", *words]
+            self._daemon = subprocess.Popen(command, stdout=log, stderr=log, env=os.environ | variables, start_new_session=True)
         wait_for(self._answers, within=300, what="the Engine answers")
 
     def _answers(self) -> bool:
         assert self._daemon.poll() is None, (self.folder / "log").read_text()[-2000:]
-        with contextlib.suppress(AssertionError):
-            return (self.folder / "docker.sock").exists() and bool(self.docker("version"))
+        with contextlib.suppress(AssertionError, OSError):
+            return bool(self.get("/version"))
         return False
+
+    @property
+    def is_running(self) -> bool:
+        return self._daemon is not None
+
+    def get(self, path: str) -> dict | list:
+        """Return a response of the Engine's API. For polling, this is much cheaper than the ``docker`` command."""
+        with contextlib.closing(http.client.HTTPConnection("localhost")) as connection:
+            connection.sock = socket.socket(socket.AF_UNIX)
+            connection.sock.connect(str(self.folder / "docker.sock"))
+            connection.request("GET", path)
+            with connection.getresponse() as response:
+                assert response.status == 200, f"{path}: {response.read()}"
+                return json.load(response)
 
     def stop(self) -> None:
         if self._daemon is not None:
@@ -102,6 +124,10 @@ class PrivateEngine:
 
     def end(self) -> None:
         self.stop()
+        for process in Path("/proc").glob("[0-9]*"):  # containerd sometimes leaves the shim of a short-lived container
+            with contextlib.suppress(OSError):
+                if f"\0{self.folder}/exec/containerd/".encode() in (process / "cmdline").read_bytes():
+                    os.kill(int(process.name), signal.SIGKILL)
         self.holder.communicate()
         shutil.rmtree(self.folder)
 
@@ -110,14 +136,15 @@ class PrivateEngine:
         return run_checked("docker", *words, env=others | self.variables)
 
     def make_images(self) -> None:
-        """Build the helper image with its own build script, and bare busybox and etcd images."""
+        """Build the helper image with its own build script, and a bare busybox image."""
         run_checked("sh", HELPER_BUILD_CONTEXT / "gather.sh", self.folder / "root")
         self._import(HELPER_IMAGE)
         self.image_of("busybox")
-        self.image_of("etcd")
 
     def image_of(self, program: str) -> None:
-        """Build the image ``local/PROGRAM`` from the program and its libraries."""
+        """Build the image ``local/PROGRAM`` from the program and its libraries, unless it exists."""
+        if self.docker("images", "--quiet", f"local/{program}"):
+            return
         root, path = self.folder / "root", find_binary(program)
         (root / "bin").mkdir(parents=True)
         shutil.copy(path, root / "bin")
@@ -132,20 +159,22 @@ class PrivateEngine:
         shutil.rmtree(self.folder / "root")
 
     def container(self, service: str) -> str:
-        (found,) = self.docker("ps", "-aq", f"--filter=label=com.docker.compose.service={service}").split()
-        return found
+        """Return the short id of a service's only container."""
+        (found,) = (one for one in self.get("/containers/json?all=1") if one["Labels"].get(_SERVICE_LABEL) == service)
+        return found["Id"][:12]
 
     def shell(self, container: str, script: str) -> str:
         return self.docker("exec", container, "busybox", "sh", "-c", script).strip()
 
     def inspect(self, container: str) -> dict:
-        return json.loads(self.docker("inspect", container))[0]
+        return self.get(f"/containers/{container}/json")
 
     def things(self) -> list[str]:
         """List all containers, networks, volumes and network rules, without using the tool under test."""
-        found = self.docker("ps", "--all", "--format={{.Names}} {{.State}}").splitlines()
-        found += set(self.docker("network", "ls", "--format={{.Name}}").split()) - {"bridge", "host", "none"}
-        return sorted([*found, *self.docker("volume", "ls", "--quiet").split(), *self.rules(), *self.firewalls()])
+        found = [f"{container['Names'][0]} {container['State']}" for container in self.get("/containers/json?all=1")]
+        found += {network["Name"] for network in self.get("/networks")} - {"bridge", "host", "none"}
+        found += (volume["Name"] for volume in self.get("/volumes")["Volumes"] or ())
+        return sorted([*found, *self.rules(), *self.firewalls()])
 
     def firewalls(self) -> list[str]:
         """List the nftables tables that block the outbound connections of projects."""
@@ -160,8 +189,6 @@ class PrivateEngine:
 
     def clear(self) -> None:
         """Remove all containers, networks and volumes, so that a failed test cannot disturb others."""
-        if self._daemon is None:
-            self.start()
         if containers := self.docker("ps", "--all", "--quiet").split():
             self.docker("rm", "--force", "--volumes", *containers)
         self.docker("network", "prune", "--force")

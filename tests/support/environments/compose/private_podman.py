@@ -1,12 +1,9 @@
 """A real Podman behind its Docker-compatible socket, in its own network namespace."""
 
-import os
 import shutil
-import subprocess
 from pathlib import Path
 
 from tests.support.environments.compose.private_docker_engine import PrivateEngine, find_program, run_checked
-from tests.support.lab.lab_runs import wait_for
 
 # Podman would raise the resource limits, which a machine without CAP_SYS_RESOURCE forbids. The rest avoids systemd.
 _CONFIGURATION = """
@@ -44,7 +41,4 @@ class PrivatePodman(PrivateEngine):
             variables[name] = settings / name
             variables[name].write_text(text.format(prefix=program.parents[1], folder=self.folder))
         run_checked(*self.inside, "mount", "-t", "tmpfs", "none", "/var/lib")  # no setting moves Podman's cache
-        with (self.folder / "log").open("ab") as log:
-            words = [*self.inside, program, "system", "service", "--time=0", *options, self.variables["DOCKER_HOST"]]
-            self._daemon = subprocess.Popen(words, stdout=log, stderr=log, env=os.environ | variables)
-        wait_for(self._answers, within=300, what="Podman answers")
+        self._start_daemon([program, "system", "service", "--time=0", *options, self.variables["DOCKER_HOST"]], variables)

@@ -38,6 +38,7 @@ members: {{service: node, replicas: 3}}
 ports: {{web: 8080, gossip: {GOSSIP_PORT}}}
 ready: {{http: {{url: "http://${{member.host}}:${{member.port.web}}/hostname"}}, within: 60s}}
 """
+ONE_MEMBER_MESH = MESH.replace("replicas: 3", "replicas: 1")
 TWO_MEMBER_MESH = MESH.replace("replicas: 3", "replicas: 2")
 STAGING = MESH.replace("files: [compose.yaml]", "project: staging")
 SCENARIOS = """
@@ -45,16 +46,16 @@ version: 1
 environment: mesh.yaml
 defaults:
   owner: team
-  steady_state: {for: 1s, within: 30s, indicators: [answers]}
+  steady_state: {for: 1500ms, within: 30s, indicators: [answers]}
   rollback: {within: 20s}
   spread: 0s
 indicators:
-  answers: {probe: {http: {url: "http://${member.host}:${member.port.web}/hostname"}, timeout: 2s, need: all}}
+  answers: {probe: {http: {url: "http://${member.host}:${member.port.web}/hostname"}, every: 500ms, timeout: 2s, need: all}}
 scenarios:
   - id: crash
     title: A member that crashed answers again
     steps: [{fault: kill, target: {names: [node-1]}, hold: 3s}]
-    objectives: [{recover: answers, within: 6s, settle: 1s}]
+    objectives: [{recover: answers, within: 12s, settle: 1s}]
   - id: everything
     title: Faults of every sort at once
     blast_radius: {members: 3}
@@ -70,6 +71,9 @@ scenarios:
     steps: [{fault: latency, target: {names: [node-1]}, with: {delay: 50ms}, hold: 1s}]
     objectives: [{stay: answers, during: hold, tolerate: 0s}]
 """
+RECOVERS = "{recover: answers, within: 12s, settle: 1s}"
+"""A busy machine can take many seconds to start a container."""
+CRASHES_ON_REQUEST = "until rm /crash 2>/dev/null; do sleep 0.2; done; exit 7"
 
 
 def write_project(folder: Path, mesh: str = MESH, compose: str = COMPOSE) -> None:
@@ -82,16 +86,20 @@ def mesh_of(members: str, mesh: str = MESH) -> str:
     return mesh.replace("{service: node, replicas: 3}", members)
 
 
-def write_scenario(folder: Path, steps: str, objectives: str, *, more: str = "") -> None:
+def write_scenario(folder: Path, steps: str, objectives: str, *, more: str = "", rollback: str = "within: 20s") -> None:
     """Write the one scenario ``trial``. ``more`` has further indicators or top-level keys."""
-    scenario = f"{{id: trial, title: A trial, blast_radius: {{members: 3}}, steps: [{steps}], objectives: [{objectives}]}}"
-    (folder / "chaos-scenarios.yaml").write_text(f"{SCENARIOS.partition('scenarios:')[0]}{more}\nscenarios: [{scenario}]\n")
+    keys = f"blast_radius: {{members: 3}}, rollback: {{{rollback}}}, steps: [{steps}], objectives: [{objectives}]"
+    text = f"{SCENARIOS.partition('scenarios:')[0]}{more}\nscenarios: [{{id: trial, title: A trial, {keys}}}]\n"
+    (folder / "chaos-scenarios.yaml").write_text(text)
 
 
 def shell_service(script: str, *keys: str) -> str:
     """Return a service in flow style that serves /etc on port 8080 while it runs a shell script."""
     command = ["busybox", "sh", "-c", f"trap exit TERM; httpd -p 8080 -h /etc; {script.replace('$', '$$')}; sleep 9999 & wait"]
     return f"{{{', '.join(('image: local/busybox', f'command: {json.dumps(command)}', *keys))}}}"
+
+
+IDLE = shell_service("true")
 
 
 def request_for(document: Path, state: Path) -> EnvironmentRequest:
@@ -182,8 +190,8 @@ async def background_traffic(environment: ComposeEnvironment) -> AsyncIterator[N
             while True:
                 for one, place in ((one, place) for one in sockets for place in places):
                     with contextlib.suppress(OSError):
-                        one.sendto(bytes(500), place)
-                await asyncio.sleep(0.02)
+                        one.sendto(bytes(1000), place)
+                await asyncio.sleep(0.05)
 
         task = asyncio.create_task(chatter())
         try:

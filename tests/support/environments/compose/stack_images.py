@@ -10,7 +10,12 @@ import pytest
 
 from tests.support.environments.compose.private_docker_engine import PrivateEngine, run_checked
 
-PROGRAMS = {"nats-server": ("nats-server",), "redis": ("redis-server", "redis-cli"), "patroni": ("patroni", "etcd")}
+PROGRAMS = {
+    "etcd": ("etcd",),
+    "nats-server": ("nats-server",),
+    "redis": ("redis-server", "redis-cli"),
+    "patroni": ("patroni", "etcd"),
+}
 PATRONI_FILES = (
     "bin/python3",
     "lib/python3*",

@@ -20,8 +20,9 @@ from typing import Any
 from tests.support.environments.compose.private_docker_engine import PrivateEngine
 from tests.support.environments.compose.slow_engine_proxy import Direction, slow_proxy
 from tests.support.ground_truth.truth_cases import MEMBERS, Case, Trouble, case_of
+from tests.support.ground_truth.truth_laws import Result, Tally
 from tests.support.ground_truth.truth_oracle import Injection
-from tests.support.ground_truth.truth_real import MEMBER_PROGRAM, Director, new_lines
+from tests.support.ground_truth.truth_real import MEMBER_PROGRAM, Director, new_lines, run_case
 
 _PORT = 8080
 _ANCHORS = ("fault.intended", "fault.injected", "revert.intended", "revert.done")
@@ -162,3 +163,14 @@ class ComposeDirector(Director):
             complete=math.inf if requested.restart else acted[_COMPLETING],
             recovery_from=min(back, acted[_RESTORING]),
         )
+
+
+def check_case(case: Case, folder: Path, engine: PrivateEngine, tally: Tally) -> Result | None:
+    """Run a case and add it to the tally. It is confirmed if the Engine was slow and the oracle agrees with a verdict."""
+    folder.mkdir(exist_ok=True)
+    director = ComposeDirector(case, folder, engine)
+    if (result := run_case(director)) is not None:
+        tally.add(result)
+        pairs = {(result.finding(name)["verdict"], expected.passes) for name, expected in result.expectations.items()}
+        tally.counts["confirmed"] += bool(director.delayed and pairs & {("pass", True), ("fail", False)})
+    return result

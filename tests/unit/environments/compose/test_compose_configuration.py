@@ -1,7 +1,5 @@
-"""Tests for Compose environments that need no Engine: lint, the per-run project, and the choice of Compose binary."""
+"""Tests for Compose environments that need no Engine: lint, the per-run project and the names of its images."""
 
-import asyncio
-from contextlib import aclosing
 from pathlib import Path
 
 import pytest
@@ -9,7 +7,7 @@ import pytest
 from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.environments.kinds.compose.engine.addresses import EngineLocation
-from meshkit_chaos.environments.kinds.compose.engine.client import DockerEngine, choose_api_version, find_compose
+from meshkit_chaos.environments.kinds.compose.engine.client import choose_api_version
 from meshkit_chaos.environments.kinds.compose.engine.containers import Container
 from meshkit_chaos.environments.kinds.compose.faults.requirements import QDISCS_BY_FAULT
 from meshkit_chaos.environments.kinds.compose.project.images import with_named_images
@@ -22,7 +20,6 @@ from meshkit_chaos.faults import CATALOGUE
 from tests.support.environments.compose.small_compose_project import MESH, SCENARIOS, STAGING, write_project
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("mesh", "said"),
     [
@@ -51,7 +48,6 @@ def test_lint_reports_invalid_compose_environments(
     assert said in "".join(capsys.readouterr())
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("old", "new", "said"),
     [
@@ -70,7 +66,6 @@ def test_lint_rejects_what_containers_do_not_support(
     assert said in "".join(capsys.readouterr())
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("base", "own"), [(MESH, "project: shop"), (STAGING, "files: [compose.yaml]")], ids=["project", "files"]
 )
@@ -96,7 +91,6 @@ def test_replicas_become_services_that_others_wait_for() -> None:
         assert [port["host_ip"] for port in services[service]["ports"]] == ["127.0.0.1"]
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(("member", "said"), [("nod", "no service for nod"), ("node", "has 3 replicas")])
 def test_a_member_is_exactly_one_container(member: str, said: str) -> None:
     """A member that matches no container, or several, is an error."""
@@ -104,7 +98,6 @@ def test_a_member_is_exactly_one_container(member: str, said: str) -> None:
         map_members_to_services({"services": {"node": {"scale": 3}}}, [member])
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("services", "members"),
     [
@@ -119,7 +112,6 @@ def test_services_with_the_same_member_name_are_rejected(services: dict, members
         isolate_project({"services": services}, "own", dict.fromkeys(members, ServiceOverrides()))
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("oldest", "newest", "chosen"),
     [("1.12", "1.41", "1.41"), ("1.24", "1.100", "1.41"), ("1.44", "1.52", "1.44"), ("1.9", "1.40", "1.40")],
@@ -156,34 +148,6 @@ def test_every_network_fault_declares_its_kernel_needs() -> None:
     assert {kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls} == dropping | QDISCS_BY_FAULT.keys()
 
 
-def test_compose_plugin_is_preferred_and_v1_is_rejected(tmp_path: Path, golden) -> None:
-    """With stub programs that only print a version, ``docker compose`` is preferred and Compose 1 is an error."""
-
-    def found_after(program: str, version: str) -> tuple[str, ...]:
-        (tmp_path / program).write_text(f"#!/bin/sh\necho {version}\n")
-        (tmp_path / program).chmod(0o755)
-        return asyncio.run(find_compose({"PATH": str(tmp_path)}))
-
-    with pytest.raises(EnvironmentProblem) as raised:
-        found_after("docker-compose", "1.29.2")
-    assert str(raised.value) == golden
-    assert found_after("docker-compose", "10.0.1") == ("docker-compose",)
-    assert found_after("docker", "v2.40.3") == ("docker", "compose")
-
-
-def test_unreachable_engine_is_reported_with_its_address(tmp_path: Path, golden) -> None:
-    """The error for an Engine that cannot be reached includes its address."""
-
-    async def ask() -> None:
-        async with aclosing(DockerEngine({"DOCKER_HOST": f"unix://{tmp_path}/no.sock"})) as engine:
-            await engine.get("/info")
-
-    with pytest.raises(EnvironmentProblem) as raised:
-        asyncio.run(ask())
-    assert str(raised.value) == golden
-
-
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("image", "is_built"),
     [
@@ -201,7 +165,6 @@ def test_every_name_of_a_built_image_gets_the_new_build(image: str, is_built: bo
     assert isolated["worker"]["image"] == (isolated["api"]["image"] if is_built else image)
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("build", "kept"),
     [

@@ -8,7 +8,6 @@ import pytest
 from meshkit_chaos.environments.kinds.compose.faults.resources import ResourceUsage, _lacks_statistics
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("age_s", "span_s", "throttled", "lacking"), [(-60, 5, 0, False), (-60, 0, 0, True), (4, 1, 0, True), (4, 1, 3, False)]
 )

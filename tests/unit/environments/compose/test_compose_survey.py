@@ -8,6 +8,7 @@ import pytest
 
 from meshkit_chaos.environments.commands.allowlist import CommandUse
 from meshkit_chaos.environments.kinds.compose.engine.containers import Container
+from meshkit_chaos.environments.kinds.compose.firewall import find_unfiltered_routes
 from meshkit_chaos.environments.kinds.compose.project.shared_data import find_shared_places
 from meshkit_chaos.environments.kinds.compose.survey.conflicts import (
     describe_outside_references,
@@ -20,7 +21,6 @@ from meshkit_chaos.environments.kinds.compose.survey.project import require_host
 PUBLISHER = {"ports": [{"published": "7001", "target": 1}, {"published": "7002-7003", "target": 2}]}
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("service", "rejected"),
     [
@@ -41,7 +41,6 @@ def test_a_service_that_names_the_host_needs_host_ports(service: dict, *, reject
     assert ["7001, 7002, 7003" in problem.hint for problem in problems] == [True] * rejected
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize("section", ["secrets", "configs"])
 @pytest.mark.parametrize("source", ["db_url", "db_url.txt", ""])
 def test_a_reference_in_a_secret_or_config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, section: str, source: str) -> None:
@@ -54,7 +53,6 @@ def test_a_reference_in_a_secret_or_config(tmp_path: Path, monkeypatch: pytest.M
     assert problem.message.startswith("a names the host as 192.0.2.1,")
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("name", "alias", "problems"), [("infra-1", "redis", 1), ("cache", "x", 1), ("x", "api", 1), ("x", "y", 0)]
 )
@@ -78,7 +76,6 @@ def test_a_reference_in_a_mounted_file(tmp_path: Path) -> None:
     assert list(require_host_ports(model, []))
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("file", "text", "rejected"),
     [
@@ -100,7 +97,6 @@ def test_copied_data_must_not_hold_the_teams_addresses(tmp_path: Path, file: str
     assert bool(list(find_saved_addresses({}, [str(tmp_path / "data")], [network]))) == rejected
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize("kind", [stat.S_IFSOCK, stat.S_IFIFO, stat.S_IFREG], ids=["socket", "pipe", "file"])
 @pytest.mark.parametrize("source", ["run/db/.s.PGSQL.5432", "run/db", "run", "volume"])
 def test_a_socket_in_a_read_only_mount_is_shared(tmp_path: Path, kind: int, source: str) -> None:
@@ -120,7 +116,6 @@ def test_a_socket_in_a_read_only_mount_is_shared(tmp_path: Path, kind: int, sour
     assert not is_shared()
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(("key", "value", "warnings"), [("pid", "host", 1), ("ipc", "host", 1), ("ipc", "service:b", 0)])
 def test_a_namespace_of_the_host_gets_a_warning(key: str, value: str, warnings: int) -> None:
     """The service could signal the host's processes, or write to their shared memory."""
@@ -148,7 +143,6 @@ def test_only_ordinary_data_of_moderate_size_is_copied(tmp_path: Path) -> None:
     assert {Path(one.source).name for one in places if not one.why_not_copied} == {"small", "data", "team-data"}
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("command", "rejected"),
     [
@@ -167,7 +161,6 @@ def test_commands_that_would_address_the_teams_stack(command: str, rejected: boo
     assert bool(list(find_command_conflicts({"name": "shop", "services": {"db": {}}}, uses, renumbered={7001}))) == rejected
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("service", "warnings"),
     [
@@ -183,3 +176,24 @@ def test_commands_that_would_address_the_teams_stack(command: str, rejected: boo
 def test_every_way_into_a_shared_network_gives_a_warning(service, warnings) -> None:
     """A copy in such a network can write to the team's containers."""
     assert len(list(describe_outside_references({"services": {"a": service}}))) == warnings
+
+
+@pytest.mark.parametrize(
+    ("service", "network", "is_risk"),
+    [
+        ({"networks": {"net": None}}, {}, False),
+        ({"networks": {"net": None}}, {"external": True}, True),
+        ({"networks": {"net": None}}, {"external": True, "name": "closed"}, False),
+        ({"networks": {"net": None}}, {"driver": "macvlan"}, True),
+        ({"network_mode": "host"}, {}, True),
+        ({"network_mode": "bridge"}, {}, True),
+        ({"network_mode": "container:vpn"}, {}, True),
+        ({"network_mode": "service:other"}, {}, False),
+        ({"network_mode": "none"}, {"external": True}, False),
+    ],
+)
+def test_a_way_around_the_firewall_is_a_risk(service: dict, network: dict, is_risk: bool) -> None:
+    """Only the run's own bridges and internal networks are closed."""
+    model = {"services": {"a": service}, "networks": {"net": {"name": "team"} | network}}
+    risks = find_unfiltered_routes(model, [{"Name": "closed", "Internal": True}, {"Name": "team", "Internal": False}])
+    assert [risk.name for risk in risks] == ["outbound-connections"] * is_risk

@@ -21,7 +21,6 @@ def container_with(labels, *sources):
     return Container({"Name": "/theirs", "Config": {"Labels": labels}, "Mounts": [{"Source": one} for one in sources]})
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("source", "found"),
     [
@@ -41,7 +40,6 @@ def test_mounts_of_the_socket_are_found_on_both_sides(source, found):
     assert not find_socket_users(model_with(source, scale=0), ADDRESS)
 
 
-@pytest.mark.sample(2)
 @pytest.mark.parametrize(("shared", "rejected"), [((), True), (("/srv/other",), True), (("/srv/engine/api",), False)])
 def test_a_mount_of_the_socket_must_be_listed(shared, rejected):
     """The copy could act on any container, whichever are running now."""
