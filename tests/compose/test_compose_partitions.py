@@ -155,7 +155,7 @@ def test_everyone_includes_one_off_containers(corner: ForkingSandbox, engine: Pr
             step = "{fault: partition, target: {names: [a]}, with: {links: everyone}, hold: 15s}"
             write_scenario(corner.folder, step, "{stay: answers, during: hold, tolerate: 5s}")
             run = corner.run("trial")
-            wait_for_event(run, ev.FaultInjected)
+            wait_for_event(run, ev.EffectObserved)
             if command:
                 run_checked(*compose, *command.split())
             assert run.ended(within=180) == (2 if command else 0), run.said()
