@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from tests.support.run.guard_rail_live_setup import aborted_run, delays  # the same run that the tests do
+from tests.support.run.guarded_run import aborted_run, delays  # the same run that the tests do
 
 AIM_MS: Final = 250
 

@@ -353,7 +353,7 @@ The subset also includes selectors with `=`, `!=`, `=~` and `!~`; `offset`; rang
 `group_left` and `group_right`; unary minus; numbers and strings. Native histograms and the `@` modifier are not supported.
 
 The semantics are the same as in Prometheus, including staleness markers, the five-minute lookback and extrapolation. As in
-Prometheus 3, a range excludes a sample exactly at its start. The tests in `tests/slo/promql` compare the evaluator with
+Prometheus 3, a range excludes a sample exactly at its start. The project's tests compare the evaluator with
 Prometheus 2.42 on generated queries, using that version's rule for ranges. As in Prometheus, it is an error if two series get
 the same labels inside a subquery, even at different steps.
 

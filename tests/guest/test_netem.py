@@ -20,7 +20,7 @@ from meshkit_chaos.environments.network.isolated.messages import assign_addresse
 from meshkit_chaos.faults import SWITCH, Unshape
 from meshkit_chaos.scenario.environment.model import NetworkSettings
 from meshkit_chaos.slo import Duration, Ratio
-from tests.support.environments.network.isolated_network_setup import counts, send_packets, shape
+from tests.support.environments.network.packet_exchange import counts, send_packets, shape
 
 pytestmark = pytest.mark.timeout(900)
 

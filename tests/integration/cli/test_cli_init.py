@@ -10,7 +10,7 @@ from jsonschema import Draft7Validator
 from meshkit_chaos.authoring.packs import list_packs
 from meshkit_chaos.cli.start import init
 from meshkit_chaos.scenario.project.editor import read_keys
-from tests.support.cli.cli_init_setup import FILES, list_file_names, own_folder
+from tests.support.cli.empty_project import FILES, list_file_names, own_folder
 from tests.support.run.in_process_cli import command
 
 __all__ = ["own_folder"]  # fixtures

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cli.cli_input_quirks_setup import ENCODINGS, NEW_COMMAND, project
+from tests.support.cli.saved_encodings import ENCODINGS, NEW_COMMAND, project
 from tests.support.run.in_process_cli import command
 
 __all__ = ["project"]  # fixtures

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.support.cli.cli_test_command_setup import first_files, write_test_file
+from tests.support.cli.scenario_test_files import first_files, write_test_file
 from tests.support.run.in_process_cli import command
 
 __all__ = ["first_files"]  # fixtures

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.run.guard_rail_live_setup import aborted_run, delays
+from tests.support.run.guarded_run import aborted_run, delays
 
 PROMISED_NS = 250 * 10**6
 SLACK = 3

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from tests.support.fake_machine import Load
-from tests.support.run.machine_load_attribution_setup import BY_OTHERS, stage_load
+from tests.support.run.staged_machine_load import BY_OTHERS, stage_load
 from tests.support.run.virtual_runs import (
     FinishedRun,
     run_virtual,

@@ -4,7 +4,7 @@ import pytest
 
 from meshkit_chaos.environments.kinds.simulated.driver import SimulatedDriver
 from tests.support.run.in_process_cli import command, write_scenario_files
-from tests.support.run.placement_and_drains_setup import nodes, text
+from tests.support.run.placed_members import nodes, text
 from tests.support.run.virtual_runs import (
     scenario_file_text,
     scenario_text,

@@ -20,7 +20,7 @@ from meshkit_chaos.verdict.journal.requests import LoadRequest
 from meshkit_chaos.verdict.objectives.request_load import judge_serve, requests_of
 from meshkit_chaos.verdict.record_prefix import cut_at
 from tests.support.run.in_process_cli import command
-from tests.support.run.request_load_setup import KILL, MEMBERS, MS, build_file, build_scenario, project
+from tests.support.run.load_scenarios import KILL, MEMBERS, MS, build_file, build_scenario, project
 
 __all__ = ["project"]  # fixtures
 

@@ -21,7 +21,7 @@ from tests.support.run.virtual_runs import (
     scenario_file_text,
     scenario_text,
 )
-from tests.support.traps.traps_setup import _first_verdict, record_of, with_metric
+from tests.support.traps.rewritten_metrics import _first_verdict, record_of, with_metric
 
 SIGNAL_POINTS = {
     "deploying": ev.DeployIntended,

@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from tests.support.verdict.range_gaps_setup import EVERY_MS, QUERIES, indicator_of, states
+from tests.support.verdict.range_queries import EVERY_MS, QUERIES, indicator_of, states
 
 
 @pytest.mark.sample(5)

@@ -27,8 +27,8 @@ from meshkit_chaos.verdict.evaluation import judge
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import Record
 from tests.support.command_stopping import stop_command
-from tests.support.environments.attached_environment_setup import attach_mesh, read_run_record, run, run_and_close, start
 from tests.support.environments.attached_mesh import Mesh, wait_for
+from tests.support.environments.attached_runs import attach_mesh, read_run_record, run, run_and_close, start
 
 
 @pytest.fixture

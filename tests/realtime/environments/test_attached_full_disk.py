@@ -13,8 +13,8 @@ from meshkit_chaos.cli import app
 from meshkit_chaos.faults import Kill, LeverCall, Pause, Resume, Start
 from meshkit_chaos.verdict.journal import events as ev
 from tests.support.command_stopping import stop_command
-from tests.support.environments.attached_environment_setup import attach_mesh, read_run_record, run, run_and_close, start
 from tests.support.environments.attached_mesh import Mesh, wait_for
+from tests.support.environments.attached_runs import attach_mesh, read_run_record, run, run_and_close, start
 from tests.support.lab.lab_disk import SmallDisk, small_disk
 
 

@@ -10,7 +10,7 @@ from meshkit_chaos.base.redaction.redactor import Redactor
 from meshkit_chaos.environments.secrets.resolution import (
     Secrets,
 )
-from tests.support.environments.credentials_setup import environment
+from tests.support.environments.environment_with_secrets import environment
 
 __all__ = ["environment"]  # fixtures
 

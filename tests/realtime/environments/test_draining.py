@@ -14,7 +14,7 @@ from meshkit_chaos.environments.members.membership import drain
 from meshkit_chaos.faults import Start, Stop
 from meshkit_chaos.scenario.environment.model import DrainSettings
 from meshkit_chaos.slo import Check, CheckResult, Duration, HttpCheck
-from tests.support.environments.process_members_setup import run
+from tests.support.environments.sleeping_members import run
 
 __all__ = ["run"]  # fixtures
 

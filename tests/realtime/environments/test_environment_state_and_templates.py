@@ -8,7 +8,7 @@ import pytest
 
 from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.process.specs import free_ports, resolve_members
-from tests.support.environments.environment_state_and_templates_setup import LAB
+from tests.support.environments.templated_environment import LAB
 from tests.support.run.virtual_runs import parse_test_environment
 
 

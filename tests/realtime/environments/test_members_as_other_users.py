@@ -22,7 +22,7 @@ from meshkit_chaos.environments.kinds.process.users import (
 )
 from meshkit_chaos.faults import Impose, Kill, MovedClock, Pause, Resume, Start, Stop
 from meshkit_chaos.slo import Duration
-from tests.support.environments.members_as_other_users_setup import SERVERS, USER, as_root, run_deployed
+from tests.support.environments.unprivileged_members import SERVERS, USER, as_root, run_deployed
 
 SLEEP_DIGEST = hashlib.sha256(Path(str(shutil.which("sleep"))).read_bytes()).hexdigest()
 

@@ -19,7 +19,7 @@ from meshkit_chaos.environments.commands import processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.specs import find_binary
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
-from tests.support.environments.process_members_setup import SLEEPERS, prepare_environment, run
+from tests.support.environments.sleeping_members import SLEEPERS, prepare_environment, run
 
 __all__ = ["run"]  # fixtures
 

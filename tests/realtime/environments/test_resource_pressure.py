@@ -13,7 +13,7 @@ import pytest
 from meshkit_chaos.environments.commands.processes import find_marked
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.faults import CATALOGUE, Aim, ConditionName, Kill, ParameterValue, Start
-from tests.support.environments.resource_pressure_setup import Work, environment_yaml, make_aim, run
+from tests.support.environments.limited_members import Work, environment_yaml, make_aim, run
 
 __all__ = ["run"]  # fixtures
 

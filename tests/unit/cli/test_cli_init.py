@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cli.cli_init_setup import FILES, list_file_names, own_folder
+from tests.support.cli.empty_project import FILES, list_file_names, own_folder
 from tests.support.run.in_process_cli import command
 
 __all__ = ["own_folder"]  # fixtures

@@ -8,7 +8,7 @@ import pytest
 from meshkit_chaos.base.encodings import single_value
 from meshkit_chaos.environments.commands.tools import output_tail
 from meshkit_chaos.environments.templates import render
-from tests.support.cli.cli_input_quirks_setup import ENCODINGS, NEW_COMMAND, project
+from tests.support.cli.saved_encodings import ENCODINGS, NEW_COMMAND, project
 from tests.support.run.in_process_cli import command
 
 __all__ = ["project"]  # fixtures

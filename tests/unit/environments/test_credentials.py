@@ -29,7 +29,7 @@ from meshkit_chaos.slo.promql.storage import make_labels
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.sample_store import Recorder
 from meshkit_chaos.verdict.journal.samples import Round
-from tests.support.environments.credentials_setup import environment
+from tests.support.environments.environment_with_secrets import environment
 from tests.support.run.in_process_cli import command
 
 __all__ = ["environment"]  # fixtures

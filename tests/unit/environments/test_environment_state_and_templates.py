@@ -29,7 +29,7 @@ from meshkit_chaos.environments.state import (
 from meshkit_chaos.environments.templates import merged_vars, render, render_check
 from meshkit_chaos.slo import CommandCheck, HttpCheck, TcpCheck
 from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
-from tests.support.environments.environment_state_and_templates_setup import LAB
+from tests.support.environments.templated_environment import LAB
 from tests.support.run.virtual_runs import parse_test_environment
 
 

@@ -13,7 +13,7 @@ from meshkit_chaos.environments.kinds.process.users import (
     Account,
     require_access,
 )
-from tests.support.environments.members_as_other_users_setup import SERVERS, USER, as_root, run_deployed
+from tests.support.environments.unprivileged_members import SERVERS, USER, as_root, run_deployed
 from tests.support.run.virtual_runs import parse_test_environment
 
 

@@ -16,7 +16,7 @@ from meshkit_chaos.environments.kinds.process.impairments.descriptor_limit impor
 )
 from meshkit_chaos.environments.kinds.process.impairments.full_disk import allocate_all_but
 from meshkit_chaos.faults import CATALOGUE, ConditionName, Kill, Start
-from tests.support.environments.resource_pressure_setup import Work, environment_yaml, make_aim, run
+from tests.support.environments.limited_members import Work, environment_yaml, make_aim, run
 
 __all__ = ["run"]  # fixtures
 

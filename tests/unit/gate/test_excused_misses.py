@@ -25,7 +25,7 @@ from tests.support.gate.gate_builders import (
     make_result,
     make_run,
 )
-from tests.support.run.machine_load_attribution_setup import ALWAYS, BY_OTHERS, LATE, NEVER, stage_load
+from tests.support.run.staged_machine_load import ALWAYS, BY_OTHERS, LATE, NEVER, stage_load
 from tests.support.run.virtual_runs import invoke
 
 POLICY: Final = COMMIT_POLICY.decode()

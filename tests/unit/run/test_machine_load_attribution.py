@@ -13,7 +13,7 @@ from meshkit_chaos.run.campaign import may_be_retried
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.validity.machine_load import MACHINE_RESOURCES_ID
 from tests.support.fake_machine import IDLE, FakeMachine, Load
-from tests.support.run.machine_load_attribution_setup import ALWAYS, BY_OTHERS, LATE, NEVER, stage_load
+from tests.support.run.staged_machine_load import ALWAYS, BY_OTHERS, LATE, NEVER, stage_load
 from tests.support.run.virtual_runs import (
     FinishedRun,
     Staged,

@@ -12,7 +12,7 @@ from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import fault_windows
 from tests.support.run import virtual_runs
 from tests.support.run.in_process_cli import command, write_scenario_files
-from tests.support.run.placement_and_drains_setup import Cluster, nodes, text
+from tests.support.run.placed_members import Cluster, nodes, text
 from tests.support.run.virtual_runs import (
     Staged,
     parse_test_environment,

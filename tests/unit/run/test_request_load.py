@@ -15,7 +15,7 @@ from meshkit_chaos.scenario.loading import load_scenarios
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.slo import Duration, HttpCheck
 from meshkit_chaos.slo.workload import Reply, RequestLoad, Workload
-from tests.support.run.request_load_setup import BALANCER, KILL, MEMBERS, MS, build_file, build_scenario, project
+from tests.support.run.load_scenarios import BALANCER, KILL, MEMBERS, MS, build_file, build_scenario, project
 
 __all__ = ["project"]  # fixtures
 

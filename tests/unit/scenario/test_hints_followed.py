@@ -14,7 +14,7 @@ from meshkit_chaos.notify.routes.loader import load_routing
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
 from tests.support.paths import SUPPORT
 from tests.support.scenario.hint_applier import apply_hint
-from tests.support.scenario.scenario_sample_files_setup import load, load_lab_environment
+from tests.support.scenario.sample_files import load, load_lab_environment
 
 MAX_STEPS: Final = 20
 

@@ -11,10 +11,10 @@ from meshkit_chaos.scenario.yaml.problem_formatting import render_problems
 from meshkit_chaos.scenario.yaml.rules import RULES
 from meshkit_chaos.slo.json_codec import decode, encode
 from tests.support.golden_files import check_golden
-from tests.support.scenario.scenario_sample_files_setup import DEMO, HERE, load, load_lab_environment
+from tests.support.scenario.sample_files import DEMO, SAMPLES, load, load_lab_environment
 
-GOOD = sorted((HERE / "good").glob("*.yaml"))
-BAD = sorted((HERE / "bad").glob("*.yaml"))
+GOOD = sorted((SAMPLES / "good").glob("*.yaml"))
+BAD = sorted((SAMPLES / "bad").glob("*.yaml"))
 
 
 def environment_of(file: Path) -> EnvironmentDescription | None:

@@ -32,7 +32,7 @@ from tests.support.run.virtual_runs import (
     scenario_file_text,
     scenario_text,
 )
-from tests.support.traps.traps_setup import METRICS, _first_verdict, page, record_of, with_metric
+from tests.support.traps.rewritten_metrics import METRICS, _first_verdict, page, record_of, with_metric
 
 FAULT_EVENTS = (ev.FaultIntended, ev.FaultInjected, ev.RevertIntended, ev.RollbackStarted)
 WITH_WRITES = (

@@ -11,7 +11,7 @@ from meshkit_chaos.verdict.model import Finding
 from meshkit_chaos.verdict.objectives.estimator import estimate_recovery
 from meshkit_chaos.verdict.objectives.false_recoveries import account_for_chance
 from meshkit_chaos.verdict.objectives.recovery import compare_with_limit
-from tests.support.verdict.estimator_cases_setup import BASE_QUERY, parse_readings
+from tests.support.verdict.readings import BASE_QUERY, parse_readings
 
 SERVICE = HttpCheck(url="http://api.shop.svc/")
 

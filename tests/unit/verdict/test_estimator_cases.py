@@ -12,7 +12,7 @@ from meshkit_chaos.verdict.objectives.estimator import (
     required_sampling_interval,
 )
 from meshkit_chaos.verdict.objectives.recovery import compare_with_limit
-from tests.support.verdict.estimator_cases_setup import BASE_QUERY, parse_readings
+from tests.support.verdict.readings import BASE_QUERY, parse_readings
 
 
 def estimate_interval(text: str, question: RecoveryQuery = BASE_QUERY) -> MeasuredInterval:

@@ -10,7 +10,7 @@ from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.sample_store import Recorder
 from meshkit_chaos.verdict.journal.samples import Round
 from meshkit_chaos.verdict.series import series_of
-from tests.support.verdict.range_gaps_setup import EVERY_MS, indicator_of, page, states
+from tests.support.verdict.range_queries import EVERY_MS, indicator_of, page, states
 from tests.support.verdict.synthetic_run import MEMBERS, MS, T0, SyntheticRun
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.environments.binaries.verification import host_platform
-from tests.support.environments.binaries.native_verified_copy_setup import built, make_verified_copy, run_copy
+from tests.support.environments.binaries.verified_copies import built, make_verified_copy, run_copy
 
 __all__ = ["built"]  # fixtures
 

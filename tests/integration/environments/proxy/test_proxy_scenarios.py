@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 from meshkit_chaos.cli.app import run
-from tests.support.environments.proxy.proxy_scenarios_setup import ENVIRONMENT, project
+from tests.support.environments.proxy.proxied_project import ENVIRONMENT, project
 
 __all__ = ["project"]  # fixtures
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.run.campaign.simulated_behaviours_setup import (
+from tests.support.run.campaign.demo_scenario_tests import (
     KILLED,
     run_inline_test,
 )

@@ -12,7 +12,7 @@ from junitparser import JUnitXml
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.environments.binaries.verification import host_platform
-from tests.support.environments.binaries.native_build_setup import GOOD_BUILD, Project, project
+from tests.support.environments.binaries.buildable_project import GOOD_BUILD, Project, project
 
 __all__ = ["project"]  # fixtures
 

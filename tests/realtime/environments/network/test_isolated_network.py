@@ -16,7 +16,7 @@ from meshkit_chaos.environments.commands.processes import read_process_stat
 from meshkit_chaos.environments.network.isolated.client import IsolatedNetwork
 from meshkit_chaos.faults import PacketCounts, Unshape
 from meshkit_chaos.slo import Duration, Ratio
-from tests.support.environments.network.isolated_network_setup import (
+from tests.support.environments.network.packet_exchange import (
     PORT,
     counts,
     send_packets,

@@ -16,7 +16,7 @@ import pytest
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.environments.kinds.process.certificates.store import Validity, issue_certificate, new_authority
 from meshkit_chaos.scenario.environment.settings import TlsFiles
-from tests.support.environments.proxy.proxy_real_clients_setup import require, run
+from tests.support.environments.proxy.client_programs import require, run
 from tests.support.environments.proxy.running_proxy import HOST, free_port, proxy_for
 from tests.support.lab.lab_runs import wait_for
 

@@ -11,7 +11,7 @@ from functools import partial
 
 import pytest
 
-from tests.support.environments.proxy.proxy_real_clients_setup import require, run
+from tests.support.environments.proxy.client_programs import require, run
 from tests.support.environments.proxy.running_proxy import HOST, free_port, proxy_for
 from tests.support.paths import SUPPORT
 

@@ -14,7 +14,7 @@ from meshkit_chaos.verdict.indicators import IndicatorPoint
 from meshkit_chaos.verdict.journal.sample_codec import decode_block, encode_block, join_blocks
 from meshkit_chaos.verdict.journal.samples import Round
 from tests.support.environments.sampling.misbehaving_targets import Behaviour, never_respond, respond_with, serve_target
-from tests.support.environments.sampling.sampler_setup import LEADERS, SECOND, make_indicator, passing_check, points_of
+from tests.support.environments.sampling.sampled_indicators import LEADERS, SECOND, make_indicator, passing_check, points_of
 
 
 def run[T](work: Coroutine[Any, Any, T]) -> T:

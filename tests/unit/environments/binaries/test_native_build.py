@@ -9,7 +9,7 @@ from meshkit_chaos.cli.app import run
 from meshkit_chaos.environments.binaries.build import build_variables
 from meshkit_chaos.environments.binaries.build_report import read_report
 from meshkit_chaos.environments.binaries.verification import host_platform
-from tests.support.environments.binaries.native_build_setup import GOOD_BUILD, Project, project
+from tests.support.environments.binaries.buildable_project import GOOD_BUILD, Project, project
 from tests.support.environments.binaries.synthetic_executables import elf
 
 __all__ = ["project"]  # fixtures

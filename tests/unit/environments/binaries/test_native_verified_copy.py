@@ -8,8 +8,8 @@ import pytest
 from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.binaries.verification import host_platform
 from meshkit_chaos.environments.binaries.verified_copy import binary_copy_path, copy_and_verify
-from tests.support.environments.binaries.native_verified_copy_setup import built, make_verified_copy, run_copy
 from tests.support.environments.binaries.synthetic_executables import elf
+from tests.support.environments.binaries.verified_copies import built, make_verified_copy, run_copy
 
 __all__ = ["built"]  # fixtures
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.cli.app import run
-from tests.support.environments.proxy.proxy_scenarios_setup import ENVIRONMENT, ERRORS, GROWTH, project
+from tests.support.environments.proxy.proxied_project import ENVIRONMENT, ERRORS, GROWTH, project
 
 __all__ = ["project"]  # fixtures
 

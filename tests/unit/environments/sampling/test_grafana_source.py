@@ -20,7 +20,7 @@ from meshkit_chaos.scenario.environment.settings import GrafanaSettings
 from meshkit_chaos.verdict.journal import events as ev
 from tests.support.environments.sampling.fake_grafana import FakeGrafana
 from tests.support.environments.sampling.fake_prometheus import FakePrometheus
-from tests.support.environments.sampling.grafana_source_setup import SOURCES, TOKEN, with_token
+from tests.support.environments.sampling.grafana_access import SOURCES, TOKEN, with_token
 from tests.support.environments.sampling.metric_source_harness import (
     MS,
     SECOND,

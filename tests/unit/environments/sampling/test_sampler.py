@@ -12,7 +12,7 @@ from meshkit_chaos.environments.sampling import parse_page as read_page
 from meshkit_chaos.slo import Check, CheckResult, Duration, Indicator, Probe, TcpCheck
 from meshkit_chaos.slo.promql import is_stale, parse
 from meshkit_chaos.verdict.journal.samples import Round
-from tests.support.environments.sampling.sampler_setup import SECOND, make_indicator, passing_check, points_of
+from tests.support.environments.sampling.sampled_indicators import SECOND, make_indicator, passing_check, points_of
 from tests.support.environments.sampling.virtual_time import VirtualLoop, run_virtually
 
 

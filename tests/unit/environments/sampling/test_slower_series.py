@@ -13,7 +13,7 @@ from meshkit_chaos.slo.promql import make_labels
 from meshkit_chaos.verdict.journal.sample_store import Recorder
 from meshkit_chaos.verdict.objectives.dispatch import judge_objective
 from meshkit_chaos.verdict.series import series_of
-from tests.support.environments.sampling.staggered_scrape_handovers_setup import HELD_FAULT, SERVER
+from tests.support.environments.sampling.staggered_server import HELD_FAULT, SERVER
 from tests.support.environments.sampling.synthetic_outage_record import objectives_of, record_of
 from tests.support.environments.sampling.synthetic_outages import MEMBERS, MS, SECOND
 

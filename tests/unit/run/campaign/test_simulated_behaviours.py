@@ -14,7 +14,7 @@ from meshkit_chaos.scenario.loading import load_scenarios
 from meshkit_chaos.scenario.model import ScenarioFile
 from meshkit_chaos.scenario.testing.model import ExpectedResult
 from meshkit_chaos.verdict.model import Verdict
-from tests.support.run.campaign.simulated_behaviours_setup import (
+from tests.support.run.campaign.demo_scenario_tests import (
     DEMO,
     KILLED,
     load_demo_environment,

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_cli_test_command.py`` and the tests that build on it."""
+"""A starter project, and test files for its scenarios."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_machine_load_attribution.py`` and the tests that build on it."""
+"""Stages the load of the machine during a run in virtual time."""
 
 import httpx2
 

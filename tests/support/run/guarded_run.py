@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_guard_rail_live.py`` and the tests that build on it."""
+"""A run that a guard rail aborts, and the delays until its rollback."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_proxy_scenarios.py`` and the tests that build on it."""
+"""A project whose dependency is behind a proxy."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_traps.py`` and the tests that build on it."""
+"""Runs in which a member's metrics page is rewritten."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_process_members.py`` and the tests that build on it."""
+"""Deploys members that are trivial real processes."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

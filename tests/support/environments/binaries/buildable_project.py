@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_native_build.py`` and the tests that build on it."""
+"""A project whose environment declares a binary to build."""
 
 import json
 import sys

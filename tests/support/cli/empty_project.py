@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_cli_init.py`` and the tests that build on it."""
+"""An empty working directory for `init`, and the files that it should write."""
 
 from pathlib import Path
 

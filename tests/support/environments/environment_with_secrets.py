@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_credentials.py`` and the tests that build on it."""
+"""An environment file that declares secrets."""
 
 import pytest
 

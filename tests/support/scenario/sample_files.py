@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_scenario_sample_files.py`` and the tests that build on it."""
+"""Loads the files in ``good`` and ``bad`` with the environment and scenarios that they refer to."""
 
 from pathlib import Path
 from typing import Any
@@ -11,7 +11,7 @@ from meshkit_chaos.scenario.loading import LoadResult, load_environment, load_sc
 from meshkit_chaos.scenario.testing.loading import load_tests
 from tests.support.paths import ROOT, SUPPORT
 
-HERE = SUPPORT / "scenario"
+SAMPLES = SUPPORT / "scenario"
 DEMO = ROOT / "src/meshkit_chaos/demo"
 MESH = """version: 1
 indicators: {shards: {promql: sum(mesh_shards_owned), good: "== 12"}}

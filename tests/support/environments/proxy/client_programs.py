@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_proxy_real_clients.py`` and the tests that build on it."""
+"""Finds and runs the real HTTP clients that are sent through the proxy."""
 
 import shutil
 import subprocess

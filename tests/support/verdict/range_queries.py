@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_range_gaps.py`` and the tests that build on it."""
+"""Range queries, and their states over a series of pages."""
 
 from meshkit_chaos.slo import Band, Indicator
 from meshkit_chaos.slo.promql import make_labels

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_isolated_network.py`` and the tests that build on it."""
+"""Shapes the links of an isolated network, sends packets over them, and counts what arrives."""
 
 import asyncio
 import socket

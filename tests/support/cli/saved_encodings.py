@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_cli_input_quirks.py`` and the tests that build on it."""
+"""A starter project, and the encodings in which editors save its files."""
 
 import pytest
 

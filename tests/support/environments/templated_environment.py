@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_environment_state_and_templates.py`` and the tests that build on it."""
+"""An environment file that uses every kind of template."""
 
 LAB = """
 version: 1

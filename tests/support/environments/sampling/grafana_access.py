@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_grafana_source.py`` and the tests that build on it."""
+"""The data sources and the token of the fake Grafana."""
 
 from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request
 from tests.support.environments.sampling.fake_grafana import Datasource

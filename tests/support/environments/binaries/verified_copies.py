@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_native_verified_copy.py`` and the tests that build on it."""
+"""Makes and runs the verified copy of a binary."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_request_load.py`` and the tests that build on it."""
+"""Builds scenarios with a load of requests."""
 
 import pytest
 import yaml

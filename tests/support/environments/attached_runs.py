@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_attached_environment.py`` and the tests that build on it."""
+"""Starts commands against an attached system, and reads their records."""
 
 import asyncio
 import subprocess

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_estimator_cases.py`` and the tests that build on it."""
+"""A short notation for the readings of an indicator."""
 
 from meshkit_chaos.slo import Goodness
 from meshkit_chaos.verdict.objectives.estimator import (

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_resource_pressure.py`` and the tests that build on it."""
+"""Deploys a member whose resources a test can limit."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_simulated_behaviours.py`` and the tests that build on it."""
+"""Runs scenario tests against the demo's scenarios."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_sampler.py`` and the tests that build on it."""
+"""Builds the indicators that a sampler collects, and reads their samples."""
 
 from meshkit_chaos.environments.sampling import Sampler, unique_probes
 from meshkit_chaos.slo import Band, Check, CheckResult, Duration, Indicator, IndicatorKind, Probe

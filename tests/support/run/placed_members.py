@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_placement_and_drains.py`` and the tests that build on it."""
+"""A simulated system whose members are placed on nodes and in zones."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_members_as_other_users.py`` and the tests that build on it."""
+"""Deploys members that run as another user."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

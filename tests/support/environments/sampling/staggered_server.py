@@ -1,4 +1,4 @@
-"""Builders, fixtures and sample values for ``test_staggered_scrape_handovers.py`` and the tests that build on it."""
+"""A Prometheus that scrapes members at different times, and a fault to observe through it."""
 
 from dataclasses import replace
 
