@@ -1,7 +1,8 @@
 """The rule of this tier: a test starts no process."""
 
+import contextlib
 import sys
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 
 import pytest
 
@@ -15,6 +16,13 @@ def _reject_processes(event: str, arguments: tuple[object, ...]) -> None:
 
 
 sys.addaudithook(_reject_processes)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def outside_the_checkout(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Work in an empty directory. In this project's checkout, commands would read its project file and run git."""
+    with contextlib.chdir(tmp_path_factory.mktemp("empty")):
+        yield
 
 
 @pytest.hookimpl(wrapper=True)

@@ -7,24 +7,72 @@ import pwd
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.environments.commands import processes
 from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.programs import require_programs
 from meshkit_chaos.environments.kinds.process.users import (
+    Account,
     account_to_switch_to,
+    require_access,
+    user_switch_unavailable_reason,
 )
 from meshkit_chaos.faults import Impose, Kill, MovedClock, Pause, Resume, Start, Stop
 from meshkit_chaos.slo import Duration
-from tests.support.environments.unprivileged_members import SERVERS, USER, as_root, run_deployed
+from tests.support.run.virtual_runs import parse_test_environment
 
+USER = "daemon"
+SERVERS = """
+version: 1
+name: servers
+kind: process
+vars: {user: USER}
+user: ${var.user}
+members:
+  - node-1
+  - {name: node-2, user: root}
+command: [sh, -c, "id -u; id -G; echo $HOME; cat conf; echo kept > data; exec sleep 300"]
+files: {conf: "as it is\\n"}
+dependencies: [{name: store, command: [sh, -c, "echo 1 > data; exec sleep 300"]}]
+clients: [{name: load, command: [sleep, "300"]}]
+""".replace("USER", USER)
 SLEEP_DIGEST = hashlib.sha256(Path(str(shutil.which("sleep"))).read_bytes()).hexdigest()
+as_root = pytest.mark.skipif(bool(user_switch_unavailable_reason()), reason=f"needs root: {user_switch_unavailable_reason()}")
+
+
+def run_deployed[T](tmp_path: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
+    """Deploy the environment, run ``work``, always tear down, and check that nothing is left."""
+    environment = ProcessEnvironment.prepare(
+        tmp_path / "environment",
+        parse_test_environment(text),
+        environment_id="servers",
+        marker=ulid(SystemClock()),
+        overrides={},
+    )
+
+    async def whole() -> T:
+        try:
+            await environment.deploy()
+            return await work(environment)
+        finally:
+            left = await environment.teardown()
+            await environment.close()
+            assert left == ()
+            assert processes.find_marked(environment.marker) == ()
+
+    result = asyncio.run(whole())
+    assert not Path(environment.data_folder).exists()
+    return result
 
 
 @as_root
@@ -91,6 +139,46 @@ def test_actions_work_on_another_users_process(tmp_path: Path) -> None:
     run_deployed(tmp_path, work)
 
 
+async def _nothing(environment: ProcessEnvironment) -> None:
+    del environment
+
+
+@as_root
+def test_unknown_user_is_rejected(tmp_path: Path, golden) -> None:
+    """An unknown user is rejected by name before anything is started."""
+    with pytest.raises(CannotRun) as raised:
+        run_deployed(tmp_path, _nothing, SERVERS.replace(f"user: {USER}", "user: nobody-of-that-name"))
+    assert str(raised.value) == golden
+
+
+@as_root
+def test_missing_server_error_suggests_what_to_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
+    """A missing program is reported first. If the program is a shell, the hint names the package that adds the user."""
+
+    def none(name: str) -> pwd.struct_passwd:
+        raise KeyError(name)
+
+    monkeypatch.setattr("pwd.getpwnam", none)
+    text = SERVERS.replace(f"user: {USER}", "user: mysql")
+    with pytest.raises(CannotRun) as refused:
+        run_deployed(tmp_path / "user", _nothing, text)
+    assert str(refused.value) == golden
+    assert refused.value.hint == golden
+    with pytest.raises(EnvironmentProblem) as missing:
+        run_deployed(tmp_path / "program", _nothing, text.replace("command: [sh,", "command: [/no/patroni,", 1))
+    assert str(missing.value) == golden
+    assert missing.value.hint == golden
+
+
+def test_only_root_can_start_members_as_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
+    """The error gives the reason, and the hint gives a command that would work."""
+    monkeypatch.setattr("os.geteuid", lambda: 4321)
+    with pytest.raises(CannotRun) as refused:
+        run_deployed(tmp_path, _nothing)
+    assert str(refused.value) == golden
+    assert refused.value.hint == golden
+
+
 def test_non_root_runs_all_members_as_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """``user`` is for servers that will not run as root, so for other callers it is ignored and need not exist."""
     monkeypatch.setattr("os.geteuid", lambda: 4321)
@@ -103,11 +191,63 @@ def test_non_root_runs_all_members_as_itself(tmp_path: Path, monkeypatch: pytest
 
 
 @as_root
+def test_inaccessible_program_is_reported(tmp_path: Path) -> None:
+    """If the user cannot run the program, the hint names the directory that the user cannot enter."""
+    program = tmp_path / "program"
+    program.write_text("#!/bin/sh\nexec sleep 300\n", encoding="utf-8")
+    program.chmod(0o755)
+    tmp_path.chmod(0o700)
+    with pytest.raises(EnvironmentProblem, match=f"user '{USER}' has no access to"):
+        run_deployed(
+            tmp_path,
+            _nothing,
+            SERVERS.replace('{name: load, command: [sleep, "300"]}', f"{{name: load, command: [{program}]}}"),
+        )
+
+
+@as_root
+def test_inaccessible_script_is_reported_before_anything_starts(tmp_path: Path) -> None:
+    """The interpreter is accessible, but its argument is not."""
+    (script := tmp_path / "load.sh").write_text("sleep 300\n", encoding="utf-8")
+    tmp_path.chmod(0o700)
+    text = SERVERS.replace('{name: load, command: [sleep, "300"]}', f"{{name: load, command: [sh, {script}]}}")
+    with pytest.raises(EnvironmentProblem, match=f"cannot be read, because user '{USER}' has no access to"):
+        require_programs(parse_test_environment(text))
+
+
+@as_root
 @pytest.mark.skipif(bool(disks_unavailable_reason()), reason="this machine cannot mount a disk")
 def test_disks_need_the_capability_to_mount() -> None:
     """Root lacks it in many containers."""
     code = f"from {disks_unavailable_reason.__module__} import disks_unavailable_reason as reason; print(reason())"
     assert b"CAP_SYS_ADMIN" in subprocess.check_output(["setpriv", "--bounding-set=-sys_admin", sys.executable, "-c", code])
+
+
+@pytest.mark.parametrize("linked", ["the program", "its directory"])
+def test_link_through_an_inaccessible_directory_is_reported(linked: str) -> None:
+    """The user can reach both the first link and the final target, but not the link between them."""
+    stranger = Account(name="stranger", uid=54321, gid=54321, groups=(), home="/")
+    with tempfile.TemporaryDirectory() as name:  # pytest's own directories are private
+        folder, is_program = Path(name), linked == "the program"
+        folder.chmod(0o755)
+        (folder / "private").mkdir(mode=0o700)
+        (folder / "private/hop").symlink_to("/bin/sh" if is_program else "/bin")
+        (folder / "link").symlink_to("private/hop")
+        program = folder / ("link" if is_program else "link/sh")
+        with pytest.raises(EnvironmentProblem, match=f"has no access to {folder / 'private'}"):
+            require_access(stranger, program)
+        (folder / "private").chmod(0o755)
+        require_access(stranger, program)
+
+
+@as_root
+def test_inaccessible_data_folder_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Deployment fails if the user cannot enter the temporary directory."""
+    closed = tmp_path / "closed"
+    closed.mkdir(mode=0o700)
+    monkeypatch.setattr("tempfile.tempdir", str(closed))
+    with pytest.raises(CannotRun, match="it has no access to"):
+        run_deployed(tmp_path, _nothing)
 
 
 @as_root
