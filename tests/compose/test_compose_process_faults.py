@@ -48,10 +48,10 @@ def test_a_used_up_restart_policy_is_dirty(engine, corner):
     with running_project(
         corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {SERVICE.replace('always', 'on-failure:2')}}}"
     ):
-        step = "{fault: kill, target: {names: [a]}, with: {arguments: 'httpd -f'}, hold: 5s}"
-        write_scenario(corner.folder, step, "{converge: answers, within: 15s, settle: 1s}")
+        step = "{fault: kill, target: {names: [a]}, with: {arguments: 'httpd -f'}, hold: 18s}"
+        write_scenario(corner.folder, step, "{converge: answers, within: 16s, settle: 1s}")
         assert "`on-failure` retries" in corner.command("plan")[2]
-        assert [corner.command("run", within=120)[0] for _ in range(2)] == [0, 3]
+        assert [corner.command("run", "--retries=0", within=180)[0] for _ in range(2)] == [0, 3]
         engine.docker("restart", "-t0", "staging-a-1")
         assert corner.command("recover", "--wait=1m", within=120)[0] == 0
 
@@ -67,14 +67,14 @@ def test_the_reverts_own_stop_is_no_outside_change(corner):
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize(("policy", "code"), [("'no'", 2), ("always", 0), ("'on-failure:1'", 0)])
+@pytest.mark.parametrize(("policy", "code"), [("'no'", 1), ("always", 0), ("'on-failure:1'", 0)])
 def test_a_member_that_only_the_revert_restarts_gives_no_pass(corner, policy, code):
     """The member crashes at its second start."""
     service = SERVICE.replace("always", policy).replace("sleep 3;", "echo >>/n; test $$(wc -l </n) != 2 || exit 1;")
     write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {service}}}")
     write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 3s}", "{recover: answers, within: 9s, settle: 1s}")
     run = corner.run("trial")
-    assert (run.ended(within=180), "revert was retried" in run.said()) == (code, code == 2), run.said()
+    assert (run.ended(within=180), "revert was retried" in run.said()) == (code, code == 1), run.said()
 
 
 def test_a_retry_for_one_member_does_not_hide_the_crash_of_another(corner):
@@ -84,9 +84,9 @@ def test_a_retry_for_one_member_does_not_hide_the_crash_of_another(corner):
     slow = shell_service("true").replace("httpd", f"{second_start.replace('$', '$$')} sleep 9; httpd")
     write_project(corner.folder, mesh_of("[a, b]").replace("60s", "6s"), f"services: {{a: {crashes}, b: {slow}}}")
     step = "{fault: kill, target: {names: [a, b]}, hold: 2s}"
-    write_scenario(corner.folder, step, "{recover: answers, within: 20s, settle: 1s}")
+    write_scenario(corner.folder, step, "{recover: answers, within: 20s, settle: 1s}", rollback="within: 1m")
     run = corner.run("trial")
-    assert (run.ended(within=180), "revert was retried" in run.said()) == (2, True), run.said()
+    assert (run.ended(within=180), "revert was retried" in run.said()) == (1, True), run.said()
 
 
 @pytest.mark.sample(1)

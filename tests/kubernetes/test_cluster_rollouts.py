@@ -76,7 +76,7 @@ def test_the_verdict_agrees_with_a_real_rollout(namespace, step, settings, is_he
 @pytest.mark.parametrize("form", ["recover", "converge"])
 def test_a_recovery_objective_limits_the_outage_inside_a_rollout(namespace, form):
     """The old pods stop serving long before the new ones start, and those are ready within the limit."""
-    hook = {"preStop": {"exec": {"command": ["sh", "-c", "killall httpd; sleep 16"]}}}
+    hook = {"preStop": {"exec": {"command": ["sh", "-c", "killall httpd; sleep 27"]}}}
     system = start_system(
         namespace, ROLLOUT, replicas=1, strategy="Recreate", objective={form: "up", "within": "14s"}, lifecycle=hook
     )

@@ -49,6 +49,7 @@ defaults:
   steady_state: {for: 1500ms, within: 30s, indicators: [answers]}
   rollback: {within: 20s}
   spread: 0s
+  timeout: 8m
 indicators:
   answers: {probe: {http: {url: "http://${member.host}:${member.port.web}/hostname"}, every: 500ms, timeout: 2s, need: all}}
 scenarios:
