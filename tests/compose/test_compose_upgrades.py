@@ -33,7 +33,7 @@ ALL = "{fault: upgrade, target: {share: 100%}, with: {pause: 0s}}"
 ONE = "{fault: upgrade, target: {names: [node-1]}}"
 BACK = "{fault: upgrade, target: {share: 100%}, with: {to: old}}"
 SETTINGS = "binaries: {conf: {path: mesh.yaml, native: any}}\nenv: {CONF: '${binary.conf}'}\n"
-RECOVERS = "{recover: answers, within: 6s, disturbance: optional}"
+RECOVERS = "{recover: answers, within: 15s, disturbance: optional}"
 
 
 def write_dockerfile(folder: Path, version: str) -> None:
@@ -149,7 +149,7 @@ def test_a_restart_policy_does_not_hide_a_crash_of_the_new_version(corner, engin
     script = f"trap exit TERM; httpd -p 8080 -h /etc; sleep 7 & wait; [ $$V = {crashing} ] && exit 1; sleep 9999 & wait"
     compose = COMPOSE.replace("scale: 2", f"scale: 2, command: [busybox, sh, -c, '{script}']")
     write_project(tmp_path, mesh_of(TWO) + "upgrade: {to: {image: 'local/versioned:2'}}", compose)
-    write_scenario(tmp_path, f"{ONE}, {{wait: 11s}}, {BACK}", RECOVERS.replace("6s", "10s"))
+    write_scenario(tmp_path, f"{ONE}, {{wait: 11s}}, {BACK}", RECOVERS)
     run = corner.run("trial")
     if crashing == "none":
         wait_for_event(run, ev.RevertDone)

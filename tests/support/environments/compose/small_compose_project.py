@@ -49,7 +49,6 @@ defaults:
   steady_state: {for: 1500ms, within: 30s, indicators: [answers]}
   rollback: {within: 20s}
   spread: 0s
-  timeout: 8m
 indicators:
   answers: {probe: {http: {url: "http://${member.host}:${member.port.web}/hostname"}, every: 500ms, timeout: 2s, need: all}}
 scenarios:
@@ -89,7 +88,7 @@ def mesh_of(members: str, mesh: str = MESH) -> str:
 
 def write_scenario(folder: Path, steps: str, objectives: str, *, more: str = "", rollback: str = "within: 20s") -> None:
     """Write the one scenario ``trial``. ``more`` has further indicators or top-level keys."""
-    keys = f"blast_radius: {{members: 3}}, rollback: {{{rollback}}}, steps: [{steps}], objectives: [{objectives}]"
+    keys = f"blast_radius: {{members: 3}}, timeout: 8m, rollback: {{{rollback}}}, steps: [{steps}], objectives: [{objectives}]"
     text = f"{SCENARIOS.partition('scenarios:')[0]}{more}\nscenarios: [{{id: trial, title: A trial, {keys}}}]\n"
     (folder / "chaos-scenarios.yaml").write_text(text)
 
