@@ -191,7 +191,7 @@ def build_with_nuitka(folder: Path) -> Path:
     return folder / "hello.bin"
 
 
-@pytest.mark.sample(1)
+@pytest.mark.sample("pyinstaller", "python")
 @pytest.mark.parametrize(
     ("make", "reason"),
     [
