@@ -1,4 +1,4 @@
-"""Tests for `demo --history` with only its newest nightly runs. `tests/docs` covers all ninety."""
+"""Tests for `demo --history` with only its newest nightly runs. A soak test covers all ninety."""
 
 import html
 import json

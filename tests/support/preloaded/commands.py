@@ -51,7 +51,8 @@ def _server_folder():
 
 def program_path():
     """Return the path of a ``meshkit-chaos`` program. The command is not its child, so do not stop it or kill its tree."""
-    return (Path(sys.executable).parent if thorough() else _server_folder() / "bin") / "meshkit-chaos"
+    needs_new_interpreter = thorough() or "PYTHONPATH" in os.environ  # that may hold a sitecustomize module
+    return (Path(sys.executable).parent if needs_new_interpreter else _server_folder() / "bin") / "meshkit-chaos"
 
 
 def search_path():

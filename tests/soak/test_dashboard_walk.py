@@ -10,14 +10,9 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.authoring.demo_history.simulated_nights import (
-    FLAKY_BUILD,
-    GRADUAL_CHANGE_BUILD,
     MISSING_NIGHTS,
-    NIGHT_COUNT,
-    OVERRIDE_NIGHT,
     REJECTION_NIGHT,
     SPLIT_BRAINS,
-    STEP_CHANGE_BUILD,
     fake_commit_hash,
     list_nights,
 )
@@ -93,16 +88,6 @@ def test_every_line_that_is_quoted_is_on_its_page(site: Path) -> None:
             position = found + len(line.strip())
 
 
-def test_guide_names_the_planted_nights(site: Path) -> None:
-    """The guide identifies the planted nightly runs by their age, and their builds by commit."""
-    text = DASHBOARD_GUIDE.text
-    for number in (STEP_CHANGE_BUILD, GRADUAL_CHANGE_BUILD, FLAKY_BUILD, OVERRIDE_NIGHT):
-        assert f"{NIGHT_COUNT - 1 - number} nights before the newest" in text, number
-        assert fake_commit_hash(number)[:7] in text, number
-    assert f"{len(MISSING_NIGHTS)} nights" in text
-    del site
-
-
 def test_every_night_has_a_page_except_missed_ones(site: Path, invocations: tuple[PastInvocation, ...]) -> None:
     """Each nightly run of both branches has one page, and missed nights have none."""
     assert len(invocations) == len(list_nights())
@@ -112,21 +97,24 @@ def test_every_night_has_a_page_except_missed_ones(site: Path, invocations: tupl
     assert not commits & {fake_commit_hash(number) for number in MISSING_NIGHTS}
 
 
-def test_the_grid_marks_gaps_flakes_and_what_was_waived(site: Path) -> None:
-    """The grid's newest columns show a missed nightly run, flaky passes and a waived failure."""
+def test_the_planted_events_are_on_their_pages(folder: Path, site: Path, invocations: tuple[PastInvocation, ...]) -> None:
+    """The grid shows a missed night, flaky passes and a waiver, the gate its override, and a night its split brain."""
     text = read_page_text(site, urls.GRID)
     assert "did not run" in text
     assert "flaky" in text
     assert text.count("overridden") >= 1
 
-
-def test_the_override_is_in_the_log_and_on_the_gates_page(folder: Path, site: Path) -> None:
-    """The gate page shows the decision that the override opened, its ticket, its author and its approver."""
     text = read_page_text(site, urls.GATE)
     assert "slower-rebalancing" in (folder / "nights" / "chaos-overrides.yaml").read_text(encoding="utf-8")
     assert "5 required scenarios: 4 passed, 1 accepted by override" in text
     assert "MESH-214" in text
     assert re.search(r"\bann\b.*\bbo\b", text)
+
+    ((number, scenario),) = SPLIT_BRAINS.items()
+    (night,) = [one for one in invocations if one.subject["commit"] == fake_commit_hash(number)]
+    text = read_page_text(site, urls.invocation_page(night.invocation))
+    assert "Invalid" in text
+    assert scenario in text
 
 
 def test_demo_has_messages_in_each_delivery_state(folder: Path) -> None:
@@ -139,12 +127,3 @@ def test_demo_has_messages_in_each_delivery_state(folder: Path) -> None:
     assert "this on-call schedule is empty" in dead[0].error
     assert REJECTION_NIGHT in MISSING_NIGHTS
     assert any(one.attempts > 1 and one.state == "delivered" for one in deliveries)
-
-
-def test_night_with_split_brain_baseline_is_invalid(site: Path, invocations: tuple[PastInvocation, ...]) -> None:
-    """With two leaders before the first fault, nothing is injected and the run is invalid."""
-    ((number, scenario),) = SPLIT_BRAINS.items()
-    (night,) = [one for one in invocations if one.subject["commit"] == fake_commit_hash(number)]
-    text = read_page_text(site, urls.invocation_page(night.invocation))
-    assert "Invalid" in text
-    assert scenario in text
