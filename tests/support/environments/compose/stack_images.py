@@ -28,7 +28,9 @@ PATRONI_FILES = (
 
 
 def make_image(engine: PrivateEngine, name: str) -> None:
-    """Build ``local/NAME`` with a shell, unless it exists. Skips the test if a program is not installed."""
+    """Build ``local/NAME`` unless it exists. Those in PROGRAMS get a shell. Skips the test if a program is not installed."""
+    if name not in PROGRAMS:
+        engine.image_of(name)
     if engine.docker("images", "--quiet", f"local/{name}"):
         return
     programs = [shutil.which(one, path="/usr/bin:/usr/sbin:/bin") or pytest.skip(f"needs {one}") for one in PROGRAMS[name]]
