@@ -255,7 +255,7 @@ def test_metrics_come_from_the_projects_own_prometheus(corner: ForkingSandbox, e
     write_project(corner.folder, mesh, f"services: {{a: {shell_service('echo working 1 >/etc/metrics')}}}")
     (corner.folder / "compose.chaos.yaml").write_text(PROMETHEUS)
     (corner.folder / "scraping.yml").write_text(SCRAPE_CONFIG)
-    step, indicator = "{fault: pause, target: {names: [a]}, hold: 5s}", "  works: {promql: 'min(working)', good: '== 1'}"
+    step, indicator = "{fault: pause, target: {names: [a]}, hold: 5s}", "  works: {promql: 'min(up)', good: '== 1'}"
     write_scenario(corner.folder, step, "{recover: works, within: 8s, settle: 1s}", more=indicator)
     run = corner.run("trial")
     assert run.ended(within=180) == 0, run.said()

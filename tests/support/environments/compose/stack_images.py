@@ -11,7 +11,6 @@ import pytest
 from tests.support.environments.compose.private_docker_engine import PrivateEngine, run_checked
 
 PROGRAMS = {
-    "etcd": ("etcd",),
     "nats-server": ("nats-server",),
     "redis": ("redis-server", "redis-cli"),
     "patroni": ("patroni", "etcd"),
