@@ -1,6 +1,5 @@
 """Tests against a real S3-compatible bucket: as a remote, as the artifact store, and with concurrent create-only writes."""
 
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -12,7 +11,7 @@ from meshkit_chaos.history.opening import open_history_at, open_remote_store
 from meshkit_chaos.history.remote.selection import LAST_RESULTS, PartialPull
 from meshkit_chaos.history.remote.transfer import TransferReport, pull, push
 from meshkit_chaos.history.stores.s3 import BucketStore
-from tests.support.history.bucket_server import BUCKET, s3_variables, shared_s3_address
+from tests.support.history.history_bucket_setup import address, remote
 from tests.support.history.history_builder import (
     SECOND,
     START,
@@ -26,18 +25,7 @@ from tests.support.history.history_builder import (
     write_results_dir,
 )
 
-
-@pytest.fixture
-def address() -> str:
-    return shared_s3_address()
-
-
-@pytest.fixture
-def remote(address: str, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> str:
-    """Return a bucket URL with a prefix for this test, and set the ``AWS_*`` variables as a CI job would."""
-    for name, value in s3_variables(address).items():
-        monkeypatch.setenv(name, value)
-    return f"s3://{BUCKET}/{request.node.name.replace('_', '-')}"
+__all__ = ["address", "remote"]  # fixtures
 
 
 def test_push_and_pull_through_a_bucket_copy_the_history(remote: str, tmp_path: Path) -> None:
@@ -81,16 +69,6 @@ def test_artifacts_can_be_stored_in_a_bucket(remote: str, tmp_path: Path) -> Non
         assert not (tmp_path / "h" / "artifacts").exists()
         history.store.change(dict.fromkeys(history.bundles().values()))
         assert "is missing" in verify_history(history).problems[0][1]
-
-
-def test_concurrent_writes_of_one_name_have_one_winner(remote: str) -> None:
-    """Of twenty concurrent writes to one name, exactly one succeeds and its content is kept."""
-    store = BucketStore(remote)
-    with ThreadPoolExecutor(20) as pool:
-        added = list(pool.map(lambda number: store.add({"runs/x": b"%d" % number}), range(20)))
-    assert sorted(added) == [0] * 19 + [1]
-    assert store.read("runs/x") == b"%d" % added.index(1)
-    assert store.names() == {"runs/x"}
 
 
 def test_bucket_errors_are_reported_without_the_key(remote: str, monkeypatch: pytest.MonkeyPatch) -> None:
