@@ -34,7 +34,8 @@ def init_and_run(
     assert run.ended(within=400) == code, run.said() + run.printed()
     files = {path: path.read_text("utf-8", "replace") for path in (corner.folder / "chaos").rglob("*") if path.is_file()}
     assert not [path for path, text in files.items() if any(password in text for password in PASSWORDS.values())]
-    return "".join(text for path, text in files.items() if "logs" in path.parts)
+    logs = max(corner.folder.glob("chaos/out/runs/*/*/logs"))  # an inconclusive run is retried
+    return "".join(text for path, text in files.items() if path.is_relative_to(logs))
 
 
 @pytest.mark.sample("etcd")
