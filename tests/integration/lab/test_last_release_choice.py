@@ -41,6 +41,7 @@ def test_a_doubtful_choice_of_the_release_gets_a_warning(tmp_path, tags, head, r
     assert (releases[0], bool(warnings), doubtful in warnings) == (release, bool(doubtful), True)
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("edit", "release", "named"),
     [
@@ -69,6 +70,7 @@ def test_a_stamped_checkout_of_a_release_does_not_upgrade_from_itself(tmp_path, 
     assert [named in warning for warning in old.warnings if "`stamps`" in warning] == [True] * bool(named)
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize(
     "keys", [{"path": "app"}, {"path": "built", "build": ["cp", "-r", "app", "built"]}], ids=["source", "built"]
 )

@@ -63,6 +63,7 @@ def test_the_summary_of_repeated_runs_quotes_the_members_error(sandbox, tmp_path
         "steady_state": {"indicators": ["alive"], "for": "3s"},
         "steps": [{"fault": "kill", "hold": "2s", "target": {"names": ["m"]}}],
         "objectives": [{"recover": "alive", "within": "3s"}],
+        "rollback": {"within": "2s"},
     }
     file = {"version": 1, "environment": "one.yaml", "indicators": {"alive": {"probe": ALIVE}}, "scenarios": [scenario]}
     (tmp_path / "file.yaml").write_text(yaml.safe_dump(file))

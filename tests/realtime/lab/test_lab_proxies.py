@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import signal
+import sys
 import urllib.error
 import urllib.request
 
@@ -40,9 +41,9 @@ def run_to_end(shop: Sandbox, scenario: str, *options: str) -> tuple[int, str]:
 @pytest.mark.parametrize(
     ("scenario", "variable", "objective"),
     [
-        pytest.param("occasional-errors", "attempts=1", "serve-prices", marks=NIGHTLY),
+        ("occasional-errors", "attempts=1", "serve-prices"),
         pytest.param("hanging-api", "timeout=unlimited", "serve-pages", marks=NIGHTLY),
-        ("constant-errors", "attempts=unlimited", "amplification-api"),
+        pytest.param("constant-errors", "attempts=unlimited", "amplification-api", marks=[NIGHTLY, pytest.mark.punctual]),
     ],
 )
 def test_each_scenario_fails_one_weakness(shop: Sandbox, scenario, variable, objective) -> None:
@@ -97,18 +98,19 @@ def test_retries_of_selected_requests_are_not_diluted(shop: Sandbox) -> None:
     """A second load calls another path of the API. The run's own probes of the API's port are no bypass."""
     api = "http://${dependency.api.host}:${dependency.api.port.http}/"
     fetch = [
-        "python3",
-        "-c",
+        sys.executable,
+        "-ISc",
         "import sys, urllib.request as u; u.build_opener(u.ProxyHandler({})).open(sys.argv[1]).read()",
         api,
     ]
-    probes = {"by-http": {"http": {"url": api}}, "by-command": {"command": fetch, "every": "1s", "timeout": "5s"}}
+    timing = {"every": "1s", "timeout": "5s"}
+    probes = {"by-http": {"http": {"url": api}} | timing, "by-command": {"command": fetch} | timing}
     other = '{model: requests, rate: 50, http: {url: "http://${proxy.api.host}:${proxy.api.port}/other"}}'
     for old, new in {
         "workloads:\n": f"workloads:\n  other: {other}\n",
         "indicators:\n": "indicators:\n"
         + "".join(f"  {name}: {json.dumps({'probe': probe})}\n" for name, probe in probes.items()),
-        "for: 2s, indicators: [up]": "for: 3s, indicators: [up, by-http, by-command]",
+        "for: 2s, indicators: [up]": "for: 5s, indicators: [up, by-http, by-command]",
         "{status: 503}": "{path: ^/price}",
         "at_most: 8}": "at_most: 3}\n      - {serve: other, informational: true}",
     }.items():

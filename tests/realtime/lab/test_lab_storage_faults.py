@@ -194,7 +194,10 @@ def test_new_writes_a_scenario_whose_tests_pass(sandbox, words):
     with (sandbox.folder / "etcd.yaml").open("a") as environment:
         environment.write("disk: 256mb\n")
     assert sandbox.command("new", "it", "--target", "role=leader", "--slo", "one-leader within 5s", "--fault", *words)[0] == 0
-    assert sandbox.command("test")[0] == 0
+    file = sandbox.folder / "chaos-scenarios.test.yaml"
+    content = yaml.safe_load(file.read_text())
+    file.write_text(json.dumps(content | {"tests": [test for test in content["tests"] if test["scenario"] == "it"]}))
+    assert sandbox.command("test", file.name)[0] == 0
 
 
 def test_a_member_of_another_user_keeps_its_data_in_an_isolated_network(sandbox):

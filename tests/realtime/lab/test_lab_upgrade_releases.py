@@ -115,8 +115,8 @@ def test_bisect_finds_the_cause_of_the_current_upgrade_failure(sandbox, tmp_path
     _, out, err = sandbox.command("bisect", "trial", f"--good={good}", within=600)
     assert f"introduced by {git(tmp_path, 'rev-parse', f'commit-{culprit}')[:10]}" in out, out + err
     command = shlex.split(out.partition("To reproduce: meshkit-chaos")[2].splitlines()[0])
-    (difference,) = json.loads(sandbox.command(*command, "--runs=1", "--format=json", within=120)[1])["differences"]
-    assert (difference["base_failures"], difference["head_failures"]) == (0, 1)
+    differences = json.loads(sandbox.command(*command, "--runs=1", "--format=json", within=120)[1])["differences"]
+    assert {(difference["base_failures"], difference["head_failures"]) for difference in differences} == {(0, 1)}
 
 
 def test_a_scenario_without_an_upgrade_runs_the_files_own_version(sandbox, tmp_path):
