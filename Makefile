@@ -13,6 +13,8 @@ INSTALL := $(BIN)/python -m pip install -q --disable-pip-version-check --no-comp
 PYTEST = $(BIN)/python -m pytest -o cache_dir=.pytest_cache/$@ -p tests.support.costs --durations 15
 # a file stays with one worker, which builds its fixtures once
 BY_FILE := --dist loadfile --no-loadscope-reorder
+# these tests take long, so each goes to the next free worker
+BY_TEST := --dist load --maxschedchunk 1
 # images of containers often forbid it; every process of the tests would then compile all that it imports
 export PYTHONDONTWRITEBYTECODE :=
 
@@ -44,10 +46,10 @@ punctual: $(VENV)/.ci  ## The few tests of that tier that need an idle machine.
 	$(PYTEST) -n 2 -m punctual $$(grep -rl --include='test_*.py' mark.punctual tests)
 
 compose: $(VENV)/.ci  ## The tests on a Docker Engine. Needs root.
-	$(PYTEST) -n 2 $(BY_FILE) $(or $(FILES),tests/$@)
+	$(PYTEST) -n 3 $(BY_TEST) $(or $(FILES),tests/$@)
 
 kubernetes: $(VENV)/.ci  ## The tests on a real cluster. Needs root.
-	$(PYTEST) -n 3 $(BY_FILE) $(or $(FILES),tests/$@)
+	$(PYTEST) -n 3 $(BY_TEST) $(or $(FILES),tests/$@)
 
 soak: $(VENV)/.ci  ## The tests that take minutes each.
 	$(PYTEST) $(or $(FILES),tests/$@)
