@@ -35,3 +35,9 @@ def test_untrusted_certificate_blocks_the_request(tmp_path: Path) -> None:
         assert "certificate" in response.why.lower()
         assert not faulty.requests
         assert isinstance(make_client(tmp_path, tls=TlsFiles(ca="ca.pem")).request("POST", url, json={}), Reply)
+
+
+def test_failed_tls_handshake_is_retried(tmp_path: Path) -> None:
+    """An HTTPS request to a plain HTTP server cannot have arrived."""
+    with serve_in_thread(echo_handler) as url:
+        assert isinstance(make_client(tmp_path).request("POST", url.replace("http:", "https:"), json={}), RetryLater)

@@ -79,12 +79,6 @@ def test_unknown_host_is_retried(tmp_path: Path) -> None:
     assert "services" not in response.why
 
 
-def test_failed_tls_handshake_is_retried(tmp_path: Path) -> None:
-    """An HTTPS request to a plain HTTP server cannot have arrived."""
-    with serve_in_thread(echo_handler) as url:
-        assert isinstance(make_client(tmp_path).request("POST", url.replace("http:", "https:"), json={}), RetryLater)
-
-
 @pytest.mark.parametrize(
     ("headers", "wait", "everybody"),
     [

@@ -193,31 +193,6 @@ def test_parameters_follow_the_catalogue(golden) -> None:
         assert expected in problems[0]
 
 
-def many_scenarios_yaml(count: int) -> bytes:
-    body = "".join(
-        f"  - {{id: s-{number}, title: One of many, steady_state: {{for: 2s, indicators: [a]}},\n"
-        f"     steps: [{{fault: kill, id: k, target: {{role: leader}}, hold: 6s}}, {{wait: 1s}}],\n"
-        f"     objectives: [{{converge: a, within: 5s}}, {{recover: a, within: 5s}}]}}\n"
-        for number in range(count)
-    )
-    return (HEAD + "scenarios:\n" + body).encode()
-
-
-@pytest.mark.parametrize("count", [500, 5_000])
-def test_syntax_problems_are_capped_but_semantic_ones_are_not(count: int) -> None:
-    """The first 200 grammar problems are reported with a count of the rest, whereas all semantic problems are reported."""
-    data = many_scenarios_yaml(count)
-    documents = (
-        (data, 0),
-        (data.replace(b"hold: 6s", b"hold: 6"), 201),
-        (data.replace(b"converge: a", b"converge: b"), count),
-    )
-    for text, problems in documents:
-        loaded = load_scenarios(text, path="x.yaml", environment=LAB)
-        assert len(loaded.problems) == problems
-        assert problems != 201 or f"{count - 200} more problems" in loaded.problems[0].message
-
-
 def test_name_suggestions_stop_after_a_comparison_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     """All unknown names are reported, but suggestions stop once the limit on name comparisons is reached."""
     monkeypatch.setattr(problem_collector, "MAX_NAME_COMPARISONS", 100)

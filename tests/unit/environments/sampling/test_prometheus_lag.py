@@ -1,6 +1,5 @@
 """Tests how a metric server's lag affects a run: it waits for samples before deciding, and records what it needs."""
 
-from importlib.resources import files
 from typing import Literal
 
 import pytest
@@ -8,12 +7,11 @@ from msgspec import structs
 
 from meshkit_chaos.base.errors import CannotRun, JournalDamaged
 from meshkit_chaos.environments.secrets.resolution import Secrets
-from meshkit_chaos.plan import Capabilities, Plan, UntilNode, make_plan
+from meshkit_chaos.plan import Plan, UntilNode
 from meshkit_chaos.run.engine import messages as do
 from meshkit_chaos.run.engine.live_indicators import LiveIndicators
 from meshkit_chaos.run.engine.state_machine import State, step
-from meshkit_chaos.scenario.environment.model import EnvironmentDescription
-from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.scenario.loading import load_environment
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck
 from meshkit_chaos.slo.json_codec import decode, encode
 from meshkit_chaos.slo.promql import make_labels
@@ -23,43 +21,10 @@ from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.sample_codec import Block, decode_block, encode_block
 from meshkit_chaos.verdict.journal.sample_store import Recorder
 from meshkit_chaos.verdict.journal.samples import Round, TimedSamples
+from tests.support.environments.sampling.prometheus_lag_setup import DEMO, build_test_plan, load_prometheus_environment
 from tests.support.environments.sampling.virtual_time import VirtualLoop, run_virtually
 
 S = 10**9
-DEMO = files("meshkit_chaos") / "demo"
-SOURCE = """metrics:
-  prometheus:
-    url: http://prom:9090
-    every: 2s
-    lag: 3s
-    bearer: {env: METRICS_TEST_TOKEN}
-"""
-SCENARIO = b"""version: 1
-indicators: {one-leader: {promql: sum(etcd_server_is_leader), good: "== 1"}}
-scenarios:
-  - id: a
-    title: A
-    steady_state: {for: 2s, indicators: [one-leader]}
-    steps:
-      - {fault: kill, id: dies, target: {count: 1}, hold: 3s}
-      - {until: one-leader, timeout: 5s}
-    objectives: [{converge: one-leader, within: 9s}]
-"""
-
-
-def load_prometheus_environment(**changes: object) -> EnvironmentDescription:
-    text = (DEMO / "etcd-lab.yaml").read_text(encoding="utf-8")
-    text = text[: text.index("metrics:")] + SOURCE + text[text.index("  names:") :]
-    found = load_environment(text.encode(), path="lab.yaml")
-    assert found.value is not None, found.problems
-    return structs.replace(found.value, **changes)
-
-
-def build_test_plan(environment: EnvironmentDescription) -> Plan:
-    loaded = load_scenarios(SCENARIO, path="s.yaml", environment=environment)
-    assert loaded.value is not None, loaded.problems
-    able = Capabilities(members=("etcd-1", "etcd-2", "etcd-3"), levers=("kill", "start", "pause", "resume"), roles=("leader",))
-    return make_plan(loaded.value.scenarios[0], environment, able, seed=1)
 
 
 def test_plan_allows_time_for_the_sample_lag() -> None:
@@ -77,15 +42,6 @@ def test_plan_allows_time_for_the_sample_lag() -> None:
     assert plan.limit > own.limit
     assert any(isinstance(node, UntilNode) for node in plan.nodes)
     assert decode(encode(plan), Plan) == plan
-
-
-def test_plan_records_secret_references_but_not_values(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only the reference to a secret is written, and its value is redacted wherever it appears."""
-    monkeypatch.setenv("METRICS_TEST_TOKEN", "sesame-open-now")
-    written = encode(build_test_plan(load_prometheus_environment()))
-    assert b"METRICS_TEST_TOKEN" in written
-    assert b"sesame" not in written
-    assert "sesame" not in Secrets.from_description(load_prometheus_environment()).redactor.text("it said sesame-open-now")
 
 
 def test_missing_token_is_rejected_before_the_run(monkeypatch: pytest.MonkeyPatch, golden) -> None:

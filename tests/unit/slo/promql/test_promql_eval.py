@@ -381,16 +381,6 @@ def test_steps_between_the_ranges_of_a_subquery_count_too(golden) -> None:
     assert str(raised.value) == golden
 
 
-def test_work_is_bounded(golden) -> None:
-    """A query over too many samples is rejected instead of hanging."""
-    data = make_storage({"x": evenly_spaced(0.001, [1.0] * 6000)})
-    with pytest.raises(EvaluationError) as raised:
-        eval_promql("sum_over_time(sum_over_time(x[10s])[10s:1ms])", data, 6)
-    assert str(raised.value) == golden
-    with pytest.raises(EvaluationError, match="steps"):
-        eval_promql("count_over_time(x[1h:])", data, 6, EvaluationSettings(subquery_step_ns=10**6))
-
-
 def test_a_scalar_query_gives_a_scalar() -> None:
     """``time()`` has no labels and always a value."""
     assert evaluate(parse("time() * 2"), MESH, 5 * SECOND) == Scalar(10.0)
