@@ -7,7 +7,6 @@ import shutil
 import subprocess
 import sys
 import tomllib
-from importlib import import_module
 from pathlib import Path
 from typing import get_args
 
@@ -18,6 +17,7 @@ from jsonschema import Draft7Validator
 from meshkit_chaos import conformance as kit
 from meshkit_chaos import faults
 from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason
+from scripts.docs import python_page as reference
 from tests.support.docs.documentation import DOCS, Page
 from tests.support.paths import ROOT
 from tests.support.preloaded.commands import program_path
@@ -73,7 +73,6 @@ def run(*words, module="", code=0):
 
 def test_the_examples_import_only_public_names(monkeypatch):
     """Each name that the guide or the example package imports is in the Python reference."""
-    reference = import_module("python_page")
     public = {f"{module}.{name}" for module in reference.PUBLIC_MODULES for name in reference.public_names(module)}
     imported = {
         f"{node.module}.{alias.name}" if isinstance(node, ast.ImportFrom) else alias.name
