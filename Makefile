@@ -104,6 +104,7 @@ $(VENV)/.lab: requirements/lab.txt pyproject.toml | $(VENV)/bin/python
 $(VENV)/.dev: requirements/dev.txt pyproject.toml | $(VENV)/bin/python
 	$(INSTALL) --require-hashes -r requirements/dev.txt
 	$(INSTALL) --no-build-isolation -e .
+	$(BIN)/python -m compileall -q -j 0 src
 	touch $@ $(VENV)/.lab
 
 $(VENV)/.ci: requirements/ci.txt $(VENV)/.dev

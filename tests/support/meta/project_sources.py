@@ -16,6 +16,7 @@ TESTS = ROOT / "tests"
 PACKS = PACKAGE / "packs"
 """The packs directory. Its programs are members of a system under test, not modules of the package."""
 AnyFunction = ast.FunctionDef | ast.AsyncFunctionDef
+_BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")
 
 
 @dataclass(frozen=True)
@@ -41,6 +42,14 @@ class Source:
         """All nodes of the syntax tree, cached because many rules scan them."""
         return tuple(ast.walk(self.tree))
 
+    @cached_property
+    def statements(self) -> tuple[ast.AST, ...]:
+        """The statements at every depth, which are much quicker to list than all nodes."""
+        found: list[ast.AST] = [self.tree]
+        for node in found:
+            found += (child for name in _BLOCKS if isinstance(block := getattr(node, name, None), list) for child in block)
+        return tuple(found)
+
     @property
     def module(self) -> str:
         """The dotted module name, such as ``meshkit_chaos.slo.threshold``."""
@@ -48,11 +57,11 @@ class Source:
         return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 
     def functions(self) -> Iterator[AnyFunction]:
-        return (node for node in self.nodes if isinstance(node, AnyFunction))
+        return (node for node in self.statements if isinstance(node, AnyFunction))
 
     def imports(self) -> Iterator[tuple[int, str]]:
         """Yield the line and full name of every import, at any depth. ``from a import b`` gives ``a.b``."""
-        for node in self.nodes:
+        for node in self.statements:
             if isinstance(node, ast.Import):
                 yield from ((node.lineno, alias.name) for alias in node.names)
             elif isinstance(node, ast.ImportFrom):
