@@ -46,7 +46,7 @@ punctual: $(VENV)/.ci  ## The few tests of that tier that need an idle machine.
 	$(PYTEST) -n 2 -m punctual $$(grep -rl --include='test_*.py' mark.punctual tests)
 
 compose: $(VENV)/.ci  ## The tests on a Docker Engine. Needs root.
-	$(PYTEST) -n 3 $(BY_TEST) $(or $(FILES),tests/$@)
+	$(PYTEST) -n 4 $(BY_TEST) $(or $(FILES),tests/$@)
 
 kubernetes: $(VENV)/.ci  ## The tests on a real cluster. Needs root.
 	$(PYTEST) -n 3 $(BY_TEST) $(or $(FILES),tests/$@)
