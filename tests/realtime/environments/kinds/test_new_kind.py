@@ -10,6 +10,7 @@ import meshkit_chaos
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.run.rollback.after_crash import read_events
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, KindPackages
+from tests.support.environments.kinds import thread_mesh
 from tests.support.environments.kinds.thread_mesh.driver import Member, find_member_threads
 
 MESH = "{version: 1, name: few, kind: threads, members: [a, b, c], answer: hello}"
@@ -30,7 +31,7 @@ scenarios:
 
 @pytest.fixture(autouse=True)
 def project(tmp_path, monkeypatch):
-    monkeypatch.setitem(KINDS, "threads", KindPackages("thread_mesh", "thread_mesh"))
+    monkeypatch.setitem(KINDS, "threads", KindPackages(thread_mesh.__name__, thread_mesh.__name__))
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)
     Path("mesh.yaml").write_text(MESH)
