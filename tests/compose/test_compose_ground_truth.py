@@ -43,6 +43,7 @@ LATE_ACKNOWLEDGEMENT = case(
     [
         pytest.param(SLOW_LOOKUPS, {"pass"}, id="slow lookups"),
         pytest.param(MISSED_LIMIT, {"fail"}, id="missed limit"),
+        # Each example deploys its own project, so CI leaves out the one that allows two verdicts.
         pytest.param(LATE_ACKNOWLEDGEMENT, {"fail", "inconclusive"}, id="late acknowledgement", marks=pytest.mark.nightly),
     ],
 )

@@ -54,7 +54,7 @@ def digests(engine, tmp_path) -> dict[str, str]:
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("new", ["{image: 'local/versioned:2'}", pytest.param("{vars: {tag: '2'}}", marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("new", ["{image: 'local/versioned:2'}", "{vars: {tag: '2'}}"])
 def test_containers_are_replaced_with_their_volumes_and_roll_back(corner, tmp_path, digests, new):
     """A killed member comes back with the version that it had."""
     mesh = mesh_of(TWO).replace("[compose.yaml]", "[compose.yaml], variables: {TAG: '${var.tag}'}")

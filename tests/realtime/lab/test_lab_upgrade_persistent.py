@@ -49,7 +49,7 @@ def test_a_running_system_needs_the_flag_and_gets_its_first_version_back(sandbox
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("lost", ["watchdog", *(pytest.param(one, marks=pytest.mark.nightly) for one in ("runner", "journal"))])
+@pytest.mark.parametrize("lost", ["watchdog", "runner", "journal"])
 def test_the_first_version_is_restored_after_the_runner_is_killed(sandbox, tmp_path, lost):
     """The watchdog does that, or else `recover`, even without the run's results. Only the owner can vouch for the data."""
     start_persistent(sandbox, ONE, {"wait": "30s"})
@@ -89,9 +89,8 @@ def crash_after_canary(sandbox: Sandbox):
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize(
-    "then", ["removed", *(pytest.param(one, marks=pytest.mark.nightly) for one in ("accepted", "redeployed"))]
-)
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("then", ["removed", "accepted", "redeployed"])
 def test_a_crashed_run_needs_no_recovery_after_env_down(sandbox, then):
     """Its faults ended with the members, although its journal does not say so."""
     run = crash_after_canary(sandbox)

@@ -127,7 +127,7 @@ def test_a_scenario_without_an_upgrade_runs_the_files_own_version(sandbox, tmp_p
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("reproducible", [True, pytest.param(False, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("reproducible", [True, False])
 def test_the_last_release_is_the_newest_one_with_another_digest(sandbox, tmp_path, reproducible):
     """Pre-releases, the tested commit's own tag and, if builds are reproducible, releases of the same code are skipped."""
     script = "cp server.py built" + ("" if reproducible else "; echo \\# $$ >> built")

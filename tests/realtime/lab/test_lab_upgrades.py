@@ -41,7 +41,7 @@ def test_members_keep_their_data_and_version_through_other_faults_and_roll_back(
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("old", [OTHER, pytest.param({"vars": {"mode": "old"}}, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("old", [OTHER, {"vars": {"mode": "old"}}])
 def test_the_same_digest_makes_the_run_invalid(sandbox, tmp_path, old):
     """No member is restarted."""
     write_project(tmp_path, {"from": old}, ALL, other="2")

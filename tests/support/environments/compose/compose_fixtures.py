@@ -14,6 +14,7 @@ from tests.support.environments.compose.private_docker_engine import PrivateEngi
 from tests.support.environments.compose.private_podman import PrivatePodman
 
 on_podman = pytest.mark.parametrize("engine", ["podman"], indirect=True)
+# Podman repeats each deployment on a second engine, so its cases run at night.
 on_both_engines = pytest.mark.parametrize(
     "engine", ["docker", pytest.param("podman", marks=pytest.mark.nightly)], indirect=True
 )

@@ -51,6 +51,7 @@ def _truncated_record(folder: Path, cut: int, whole: Record) -> Record:
     return Record(entries=tuple(entries), samples=whole.samples, damage=damage, digest=digest)
 
 
+# Each cut evaluates the whole record, so all cuts take fifteen times as long.
 @pytest.mark.parametrize(
     "every", [pytest.param(15, id="some cuts"), pytest.param(1, id="every cut", marks=pytest.mark.nightly)]
 )
