@@ -116,7 +116,8 @@ def test_bisect_finds_the_cause_of_the_current_upgrade_failure(sandbox, tmp_path
     assert f"introduced by {git(tmp_path, 'rev-parse', f'commit-{culprit}')[:10]}" in out, out + err
     command = shlex.split(out.partition("To reproduce: meshkit-chaos")[2].splitlines()[0])
     differences = json.loads(sandbox.command(*command, "--runs=1", "--format=json", within=120)[1])["differences"]
-    assert {(difference["base_failures"], difference["head_failures"]) for difference in differences} == {(0, 1)}
+    # An objective that the failed upgrade left without a verdict has no failures on either side.
+    assert [max(difference[side] for difference in differences) for side in ("base_failures", "head_failures")] == [0, 1]
 
 
 def test_a_scenario_without_an_upgrade_runs_the_files_own_version(sandbox, tmp_path):
