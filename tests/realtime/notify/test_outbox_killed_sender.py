@@ -21,7 +21,7 @@ from meshkit_chaos.notify.outbox.table import Outbox, OutboxRow, enqueue
 from tests.support.history.history_builder import open_test_history
 from tests.support.notify.fake_github import FakeGitHub
 from tests.support.notify.fake_slack import FakeSlack
-from tests.support.notify.sender_killing import KillingHandler, KillPhase, KillPoint, random_kill_point, start_fork_server
+from tests.support.notify.sender_killing import KillingHandler, KillPhase, KillPoint, random_kill_point
 from tests.support.notify.threaded_server import serve_in_thread
 from tests.support.notify.tracker_harness import TOKEN, make_action
 from tests.support.thoroughness import thorough
@@ -81,7 +81,7 @@ class KillTrial:
 @contextlib.contextmanager
 def open_trial(folder: Path, *, listed_after: float, lag: str) -> Iterator[KillTrial]:
     fake = FakeGitHub(token=TOKEN, lag_s=listed_after)
-    with serve_in_thread(reaper := KillingHandler(fake)) as api, start_fork_server() as reaper.forge:
+    with serve_in_thread(reaper := KillingHandler(fake)) as api:
         (folder / "routes.yaml").write_text(ROUTES.format(api=api, lag=lag), encoding="utf-8")
         yield KillTrial(folder, fake, reaper)
 
@@ -132,11 +132,10 @@ def test_chat_delivery_guarantees_hold_when_senders_are_killed(
         monkeypatch.setenv("CHAT_TOKEN", fake.token)
         monkeypatch.setenv("CHAT_HOOK", f"{url}{fake.path}")
         (tmp_path / "routes.yaml").write_text(CHAT_ROUTES.format(channel=channel.format(url=url)), encoding="utf-8")
-        with start_fork_server() as reaper.forge:
-            found = KillTrial(tmp_path, fake, reaper)
-            causes = kill_senders(found, times)
-            found.put()
-            assert found.flush(wait="5m") == 0
+        found = KillTrial(tmp_path, fake, reaper)
+        causes = kill_senders(found, times)
+        found.put()
+        assert found.flush(wait="5m") == 0
         counts = count_messages(fake, causes)
         attempts = {one.delivery.action.thread: one.delivery.attempts for one in found.entries()}
     doubled = sum(count > 1 for count in counts.values())

@@ -1,26 +1,22 @@
 """Helpers that kill a sender with SIGKILL at a chosen point of its work, so tests are repeatable on a busy machine.
 
-``start_fork_server`` runs ``meshkit-chaos`` commands and tracks their process ids. ``KillingHandler`` wraps a server's handler
-and kills the running command in the middle of a request.
+``KillingHandler`` runs ``meshkit-chaos`` commands, wraps a server's handler, and kills the command in the middle of a request.
 """
 
 import asyncio
 import contextlib
-import json
 import os
 import random
 import signal
-import subprocess
-import sys
 import threading
 import time
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
 from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request
 from tests.support.notify.tracker_harness import TOKEN
+from tests.support.preloaded.commands import start_command
 
 KillPhase = Literal["begun", "arrived", "processed", "answered"]
 """When to kill: after the process starts, when a request arrives, after it is processed, or after it is answered."""
@@ -42,47 +38,6 @@ class KillPoint:
     later: float = 0.0
 
 
-@dataclass
-class ForkServer:
-    """A runner of ``meshkit-chaos`` commands. Once ``begun`` is set, ``pid`` is the id of the running command."""
-
-    process: subprocess.Popen[str]
-    pid: int = 0
-    begun: threading.Event = field(default_factory=threading.Event)
-
-    def run(self, *arguments: object, kill_after: float | None = None) -> int:
-        """Run a command and return its exit code. If ``kill_after`` is given, kill it after that many seconds."""
-        assert self.process.stdin is not None
-        assert self.process.stdout is not None
-        self.begun.clear()
-        self.process.stdin.write(json.dumps([str(one) for one in arguments]) + "\n")
-        self.process.stdin.flush()
-        self.pid = json.loads(self.process.stdout.readline())["pid"]
-        self.begun.set()
-        if kill_after is not None:
-            time.sleep(kill_after)  # the delay is the randomly chosen kill time
-            kill(self.pid)
-        return int(json.loads(self.process.stdout.readline())["status"])
-
-
-@contextlib.contextmanager
-def start_fork_server() -> Iterator[ForkServer]:
-    script = Path(__file__).with_name("command_forge.py")
-    process = subprocess.Popen(
-        [sys.executable, script],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,
-        text=True,
-        env={**os.environ, "TRACKER_TOKEN": TOKEN},
-    )
-    try:
-        yield ForkServer(process)
-    finally:
-        process.kill()
-        process.communicate()
-
-
 def kill(pid: int) -> None:
     with contextlib.suppress(ProcessLookupError):
         os.kill(pid, signal.SIGKILL)
@@ -92,25 +47,32 @@ def kill(pid: int) -> None:
 class KillingHandler:
     """An HTTP handler wrapper that kills the running sender at a ``KillPoint``.
 
-    ``asked`` counts the last sender's requests, and ``first_s`` is the time until its first request. Set ``forge`` once the
-    server's address is known.
+    ``asked`` counts the last sender's requests, and ``first_s`` is the time until its first request.
     """
 
     handler: Handler
-    forge: ForkServer = field(init=False)
     asked: int = 0
     first_s: float = 0.0
     _death: KillPoint | None = None
     _begun: float = 0.0
+    _pid: int = 0
+    _starting: threading.Lock = field(default_factory=threading.Lock)
 
     def run(self, *arguments: object, death: KillPoint | None = None) -> int:
         """Run one command, kill it at ``death`` unless it exits earlier, and return its exit code."""
-        self._death, self.asked, self._begun = death, 0, time.monotonic()
-        early = death is not None and death.when == "begun"
-        return self.forge.run(*arguments, kill_after=death.later if death is not None and early else None)
+        self._death, self.asked = death, 0
+        variables = os.environ | {"TRACKER_TOKEN": TOKEN}
+        with self._starting, Path(os.devnull).open("wb") as nowhere:
+            sender = start_command(list(map(str, arguments)), cwd=Path(), variables=variables, stdout=nowhere, stderr=nowhere)
+            self._pid, self._begun = sender.pid, time.monotonic()
+        if death is not None and death.when == "begun":
+            time.sleep(death.later)  # the delay is the randomly chosen kill time
+            sender.kill()
+        return sender.wait()
 
     async def __call__(self, request: Request) -> HttpResponse:
-        death = self._death
+        with self._starting:  # a request can arrive before the pid is known
+            death, pid = self._death, self._pid
         if not self.asked:
             self.first_s = time.monotonic() - self._begun
         if death is not None and death.writing and request.method == "GET":
@@ -118,15 +80,14 @@ class KillingHandler:
         self.asked += 1
         if death is None or death.when == "begun" or self.asked != death.request + 1:
             return await self.handler(request)
-        await asyncio.to_thread(self.forge.begun.wait)  # a request can arrive before the pid is known
         if death.when == "arrived":
-            kill(self.forge.pid)
+            kill(pid)
             raise ConnectionResetError
         answer = await self.handler(request)
         if death.when == "processed":
-            kill(self.forge.pid)
+            kill(pid)
             raise ConnectionResetError
-        asyncio.get_running_loop().call_later(death.later, kill, self.forge.pid)
+        asyncio.get_running_loop().call_later(death.later, kill, pid)
         return answer
 
 
