@@ -21,6 +21,14 @@ def ci_run_url(variables: Mapping[str, str]) -> str:
     return variables.get("CI_PIPELINE_URL") or variables.get("CI_JOB_URL") or variables.get("BUILD_URL", "")
 
 
+def ci_attempt(variables: Mapping[str, str]) -> int:
+    """Return the attempt of the current CI run, from 1, or 0 outside CI. Nearly all CI systems set the variable ``CI``."""
+    if not ci_run_url(variables) and variables.get("CI", "").lower() in ("", "0", "false"):
+        return 0
+    attempt = variables.get("GITHUB_RUN_ATTEMPT") or variables.get("SYSTEM_STAGEATTEMPT", "")
+    return int(attempt) if attempt.isdecimal() else 1
+
+
 def artifacts_url(run_url: str) -> str:
     """Return the URL of a CI run's list of artifacts, which includes the report, or "" if it is unknown."""
     if _GITHUB in run_url:

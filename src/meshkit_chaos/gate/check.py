@@ -2,7 +2,7 @@
 
 import hashlib
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
@@ -18,7 +18,7 @@ from meshkit_chaos.environments.binaries.directories import combine_digests, has
 from meshkit_chaos.gate.backtest import pass_window
 from meshkit_chaos.gate.decision.evaluate import close_decision
 from meshkit_chaos.gate.evaluation import evaluate_gate
-from meshkit_chaos.gate.evidence.commits import differs_only_in, full_hash
+from meshkit_chaos.gate.evidence.commits import differs_only_in, full_hash, with_full_hashes
 from meshkit_chaos.gate.evidence.damage import HistoryCheck
 from meshkit_chaos.gate.evidence.sources import open_sources
 from meshkit_chaos.gate.log.audit import GateLog, VerifiedLog, verify_log
@@ -33,7 +33,7 @@ from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.projects.identity import NO_PROJECT, PROJECT_VARIABLE, active_entries, detect_project
-from meshkit_chaos.history.remote.selection import PartialPull
+from meshkit_chaos.history.remote.selection import PartialPull, read_pull_status
 from meshkit_chaos.history.remote.transfer import open_project_area, pull
 from meshkit_chaos.history.stores.folder import Store
 from meshkit_chaos.scenario.input_files import OVERRIDES
@@ -77,22 +77,19 @@ def find_shared_history(project: ProjectSettings) -> str:
     return "" if has_no_origin else project.resolve_location(location)
 
 
-def pull_shared_history(remote: str, policy: Policy, subject: Subject, *, history: str, artifacts: str | None) -> str:
-    """Pull what a decision about a build needs into the local ``history``. Return why that failed, or else ""."""
+def pull_shared_history(remote: str, history: History, policy: Policy, subject: Subject, commits: Iterable[str]) -> str:
+    """Pull what a decision needs about a build and its other ``commits``. Return why that failed, or else ""."""
     shown, window = without_password(remote), pass_window(policy)
     logger.info(f"pulling {shown}")
-    with open_history(history, artifacts=artifacts, make=True) as opened:
-        if subject.commit:
-            commits = tuple(filter(None, (subject.commit, full_hash(subject.commit, Path()))))
-            partial = PartialPull(since=opened.clock.wall_ns() - window.ns if window else 0, commits=commits)
-        else:
-            partial = PartialPull(digests=subject.all_digests)
-        try:
-            with open_project_area(remote, opened, register=False) as area:
-                for name, why in pull(opened, area, partial=partial, logs=False).refused:
-                    logger.warning(f"{name}: rejected: {why}")
-        except ChaosError as error:
-            return f"the shared history {shown} cannot be read: {error.message}"
+    since = history.clock.wall_ns() - window.ns if window else 0
+    names = with_full_hashes((subject.commit, *commits))
+    partial = PartialPull(since=since, commits=names) if subject.commit else PartialPull(digests=subject.all_digests)
+    try:
+        with open_project_area(remote, history, register=False) as area:
+            for name, why in pull(history, area, partial=partial, logs=False).refused:
+                logger.warning(f"{name}: rejected: {why}")
+    except ChaosError as error:
+        return f"the shared history {shown} cannot be read: {error.message}"
     return ""
 
 
@@ -104,7 +101,7 @@ def last_tested_digests(history: HistoryReader, commit: str) -> tuple[str, ...]:
     """Return the digests of the binaries in the commit's newest result from each environment and cluster."""
     newest: dict[tuple[str, str], PastScenario] = {}
     results = history.results(ResultQuery(subject={"commit": commit}))
-    for result in (one for one in results if deployed_digests(one) and not (one.context.edited_files or one.context.checkout)):
+    for result in (one for one in results if deployed_digests(one) and one.context.has_committed_system):
         newest.setdefault((result.environment_class, result.subject.get("cluster", "")), result)
     return tuple(sorted(set().union(*map(deployed_digests, newest.values()))))
 
@@ -211,12 +208,21 @@ def _with_releasable_commit(
 
 @cached_git_queries()
 def check_release(
-    gate: Gate, policy: Policy, subject: Subject, *, history: str, artifacts: str | None, remote: str = "", tested: bool = False
+    gate: Gate,
+    policy: Policy,
+    subject: Subject,
+    *,
+    history: str,
+    artifacts: str | None,
+    remote: str = "",
+    is_pulled: bool = False,
+    tested: bool = False,
 ) -> Decision:
     """Decide whether the build may be released, and store the decision in the history and the gate log.
 
-    The shared history ``remote`` is pulled first. With ``tested``, the build consists of the commit and the binaries that were
-    last tested on it. Raises UsageError if the subject lacks the commit or digest that the policy's ``match`` asks for.
+    The shared history ``remote`` is pulled first, unless it ``is_pulled`` already. With ``tested``, the build consists of the
+    commit and the binaries that were last tested on it. Raises UsageError if the subject lacks the commit or digest that the
+    policy's ``match`` asks for.
     """
     file = gate.load_overrides_file()
     if tested and (not subject.commit or subject.all_digests):
@@ -224,13 +230,17 @@ def check_release(
     if not tested and not subject.known(policy.match):
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         raise UsageError(f"the policy has `match: {policy.match}`, so {option} is required", hint=f"add {option}")
-    problem = remote and pull_shared_history(remote, policy, subject, history=history, artifacts=artifacts)
-    with open_history(history, artifacts=artifacts) as opened:
+    with open_history(history, artifacts=artifacts, make=bool(remote)) as opened:
+        problem = pull_shared_history(remote, opened, policy, subject, ()) if remote and not is_pulled else ""
         reject_renamed_repository(history, artifacts=artifacts)
         if tested:
             digests = last_tested_digests(opened, full_hash(subject.commit, Path()) or subject.commit)
             subject = structs.replace(subject, digests=digests, are_digests_inferred=True)
             policy = structs.replace(policy, match="digest" if digests else "commit")
+        # Only the records show which other commits have the build's content, so their bundles need a second pull.
+        sources = open_sources(opened, opened, policy, subject, now=SystemClock().wall_ns(), ref=gate.policy_ref)
+        if remote and sources.subject.same_content and not read_pull_status(opened.store).failure:
+            problem = problem or pull_shared_history(remote, opened, policy, subject, sources.commits)
         decision = gate.decide(opened, opened, policy, subject, SystemClock().wall_ns(), file)
         if tested and decision.open and not subject.digests:
             raise CannotRun(

@@ -31,6 +31,8 @@ class Subject(Struct, frozen=True, kw_only=True):
     """The commit's date in ns, or 0."""
     branches: tuple[str, ...] = ()
     """The branch that the build belongs to, and the others on which it was tested."""
+    same_content: frozenset[str] = frozenset()
+    """The invocations of other commits that have the same content as this one. Empty under ``match: digest``."""
 
     @property
     def commit(self) -> str:
@@ -51,17 +53,28 @@ class Subject(Struct, frozen=True, kw_only=True):
         identifiers = (self.commit,) if match == "commit" else self.all_digests
         return bool(identifiers) and all(one.strip() for one in identifiers)
 
+    def is_label_of(self, result: PastScenario) -> bool:
+        return self.is_commit(result.subject.get("commit", ""))
+
+    def has_content_of(self, result: PastScenario) -> bool:
+        """Return whether a result's commit is this one, or has the same content."""
+        return self.is_label_of(result) or result.invocation in self.same_content
+
     def tested_by(self, result: PastScenario) -> bool:
         """Return whether a result is of this build. If both a commit and digests were given, both must match.
 
         A result that deployed nothing, such as a failed build, has only its label.
         """
         deployed = [run.binaries for run in result.runs if run.binaries]
-        if self.given_commit and not self.is_commit(result.subject.get("commit", "")):
+        if self.given_commit and not self.has_content_of(result):
             return False
         if not self.all_digests or (not deployed and result.verdict != "pass"):
-            return self.is_commit(result.subject.get("commit", ""))
+            return self.has_content_of(result)
         return bool(deployed) and all(not self.other_programs(binaries) for binaries in deployed)
+
+    def is_concerned_by(self, result: PastScenario) -> bool:
+        """Return whether a result can count for or against this build."""
+        return self.tested_by(result) or self.is_named_by_failure(result)
 
     def is_named_by_failure(self, result: PastScenario) -> bool:
         """Return whether a failure is this build's. One matching name is enough, so that a rebuild does not clear it."""

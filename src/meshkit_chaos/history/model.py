@@ -18,7 +18,7 @@ from meshkit_chaos.scenario.model import Repeats, Scenario
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.journal.executables import BinaryFacts, is_simulated
 from meshkit_chaos.verdict.model import EnvironmentName, OutcomeName, VerdictName
-from meshkit_chaos.verdict.tested_files import FileList, Unconfirmed
+from meshkit_chaos.verdict.tested_files import Content, FileList, Unconfirmed
 
 DEFAULT_FILE: Final = "chaos-scenarios.yaml"
 
@@ -126,6 +126,10 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The environment file that was used without ``--env``, if it is known."""
     system: FileList = {}
     """The hashes of the system's ``settings``, ``files``, ``inputs`` and ``programs``. Empty if the run stored no list."""
+    content: Content | None = None
+    """The content of the labelled commit, if git knew that commit."""
+    ci_attempt: int = 0
+    """The attempt of the CI run, from 1. It is 0 outside CI, and in the results of earlier versions."""
     unconfirmed: Unconfirmed = ""
     """Why nothing shows that the system came from the labelled commit."""
     checkout: str = ""
@@ -165,9 +169,14 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return *self.edited, *self.edited_settings
 
     @property
+    def has_committed_system(self) -> bool:
+        """Whether the system's files and settings were those of the labelled commit."""
+        return not (self.edited_files or self.checkout)
+
+    @property
     def is_experiment(self) -> bool:
         """Whether a developer ran other files than those of the labelled commit. A pipeline edits every commit alike."""
-        return not self.ci_run and bool(self.edited_files or self.checkout or self.edited_tests)
+        return not (self.ci_run or self.ci_attempt) and bool(self.edited_files or self.checkout or self.edited_tests)
 
     def describe_experiment(self) -> str:
         """Return a short label for the files that are not the labelled commit's, or "" if this is no experiment."""

@@ -65,11 +65,11 @@ def branch_spellings(name: str) -> tuple[str, ...]:
     return tuple(prefix + name for prefix in _BRANCH_PREFIXES)
 
 
-def compare_builds(first: PastScenario, second: PastScenario) -> Sameness:
+def compare_builds(first: PastScenario, second: PastScenario, *, by_digest: bool = False) -> Sameness:
     """Return whether two results tested the same system, whatever their commits are.
 
-    With equal settings, equal files are the same system even if a rebuild gave other digests. So are equal ``binaries`` and
-    ``inputs``, whatever else changed. Results without lists are compared by their binaries and their commit's tree.
+    With equal settings, equal files are the same system even if a rebuild gave other digests. With ``by_digest``, so are equal
+    ``binaries`` and ``inputs``. Results without lists are compared by their binaries and their commit's tree.
     """
     one, other = first.context.system, second.context.system
     if not one or not other:
@@ -82,7 +82,7 @@ def compare_builds(first: PastScenario, second: PastScenario) -> Sameness:
         compare_lists({key: one[key] for key in keys}, {key: other[key] for key in keys})
         for keys in (("settings", "files"), ("settings", "inputs", "programs"))
     )
-    return "same" if by_programs == "same" else by_files
+    return "same" if by_digest and by_programs == "same" else by_files
 
 
 def is_same_build(first: PastScenario, second: PastScenario) -> bool:
@@ -107,7 +107,7 @@ def expand_cell(cell: ResultCell, subject: dict[str, str]) -> PastScenario:
 
 
 def _have_same_tree(first: PastScenario, second: PastScenario) -> bool:
-    is_committed = not any(one.context.edited_files or one.context.checkout for one in (first, second))
+    is_committed = first.context.has_committed_system and second.context.has_committed_system
     return is_committed and bool(first.context.tree) and first.context.tree == second.context.tree
 
 

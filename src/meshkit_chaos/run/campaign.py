@@ -143,6 +143,7 @@ class Provenance:
     options: tuple[str, ...] | None = None
     built_from: str = ""
     ci_run: str = ""
+    ci_attempt: int = 0
     tested: TestedFiles = field(default_factory=TestedFiles)
     find_edits: Callable[[], tuple[str, ...]] = tuple
     """Returns the source files that have changed since the campaign began."""
@@ -208,6 +209,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         options=provenance.options,
         built_from=provenance.built_from,
         ci_run=provenance.ci_run,
+        ci_attempt=provenance.ci_attempt,
         directory=provenance.directory,
         **structs.asdict(provenance.tested),
         repeat=request.timing.repeat or 0,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.base.ci_run_url import ci_run_url
+from meshkit_chaos.base.ci_run_url import ci_attempt, ci_run_url
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import CannotRun, EnvironmentDirty, JournalUnwritable, UsageError
 from meshkit_chaos.base.exit_status import note_results_directory
@@ -125,6 +125,7 @@ def _record_inputs(request: RunRequest, target: RunTarget, file: ScenarioFile) -
         options=tuple(map(redactor.declared.text, arguments)),
         built_from=environment_file if options.built else "",
         ci_run=ci_run_url(os.environ),
+        ci_attempt=ci_attempt(os.environ) or int(build.is_from_ci_job),
         environment_file=environment_file,
         tested=tested,
         find_edits=find_edits,

@@ -146,6 +146,8 @@ class BuildUnderTest:
     """True if the user states that the system is the labelled commit's, and false if a CI job merely detected the label."""
     retest: Retest | None = None
     """The gate's plan for testing a given commit instead of the checkout."""
+    is_from_ci_job: bool = False
+    """Whether ``ci run`` made the request, perhaps on a CI system that sets no known variable."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

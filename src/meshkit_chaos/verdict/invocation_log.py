@@ -16,7 +16,7 @@ from meshkit_chaos.base.errors import JournalDamaged, JournalUnwritable
 from meshkit_chaos.base.files import make_folders, sync_folder
 from meshkit_chaos.scenario.model import Repeats
 from meshkit_chaos.slo.json_codec import convert, encode
-from meshkit_chaos.verdict.tested_files import FileList, Unconfirmed
+from meshkit_chaos.verdict.tested_files import Content, FileList, Unconfirmed
 
 _HINT = "free some disk space, or choose another --out directory"
 
@@ -99,6 +99,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     which ``recover`` needs. ``environment_file``: the file that was deployed, relative to the working directory if possible.
     ``edited_settings``: a part of ``edited`` that earlier releases listed separately. See ``TestedFiles`` for the fields that
     it has too.
+    ``ci_attempt``: the attempt of the CI run, from 1, or 0 outside CI.
     ``repeat``: the value of ``--repeat``, or 0. ``spread``: the value of ``--spread`` in ns, or 0.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
@@ -120,11 +121,13 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     options: tuple[str, ...] | None = None
     built_from: str = ""
     ci_run: str = ""
+    ci_attempt: int = 0
     tree: str = ""
     out: str = ""
     environment_file: str = ""
     system: FileList = {}
     test: FileList = {}
+    content: Content | None = None
     unconfirmed: Unconfirmed = ""
     directory: str = ""
     checkout: str = ""

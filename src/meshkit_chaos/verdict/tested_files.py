@@ -19,6 +19,38 @@ INPUTS: Final = "(inputs)"
 """The entry for the project's ``inputs``."""
 
 
+class FileSelection(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What a project declares about its files, as paths and globs. A directory stands for everything in it."""
+
+    inputs: tuple[str, ...] = ()
+    sources: tuple[str, ...] = ()
+    """The ``binaries`` that no command builds."""
+    test: tuple[str, ...] = ()
+    stamps: tuple[str, ...] = ()
+    own: tuple[str, ...] = ()
+    """The tool's files. The system's settings in an environment file are compared by their values."""
+    other_projects: tuple[str, ...] = ()
+
+
+class ContentScope(Struct, frozen=True, kw_only=True):
+    """The files that matter to a run. With these, any commit can be compared with the run's, even if that one is gone."""
+
+    selection: FileSelection
+    environment_file: str
+    test_files: tuple[str, ...]
+    """The scenario file, the environment's files and the project file."""
+
+
+class Content(Struct, frozen=True, kw_only=True):
+    """The content of a commit within a scope. Commits with an equal ``system`` are the same build."""
+
+    scope: ContentScope
+    system: str
+    """The hash of the system's files, without the stamps, and of its settings."""
+    test: str
+    """The hash of the test, the project file and the stamps. A pass counts only for commits in which it is equal too."""
+
+
 class TestedFiles(Struct, frozen=True, kw_only=True):
     """What an invocation tested, and how that differs from the commit in its label. Paths start at the repository's root.
 
@@ -29,6 +61,8 @@ class TestedFiles(Struct, frozen=True, kw_only=True):
 
     system: FileList = {}
     test: FileList = {}
+    content: Content | None = None
+    """The content of the labelled commit, whatever the run used instead."""
     tree: str = ""
     """Git's hash of the commit's files."""
     edited: tuple[str, ...] = ()

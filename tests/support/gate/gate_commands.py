@@ -53,9 +53,10 @@ def run_and_import(*words):
 
 
 def imported_ci_run(*words, **labels):
-    """Run as if the project listed the environment file under ``stamps``. Its edits stand for a slower or luckier run."""
+    """Run as a CI job whose edits of the environment file stand for a slower or luckier run, as under ``stamps``."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(FilesOfCommit, "read_settings", lambda files: files.committed_settings)
+        patch.setenv("CI", "true")
         return imported_run(*words, **labels)
 
 

@@ -91,8 +91,7 @@ class MemoryCheckout(Checkout):
     def list_commit(self, commit):
         return {path: hash_of(data) for path, data in self.graph.files(commit).items()}
 
-    def list_changes(self, old, new):
-        return sorted({path for path, _ in self.list_commit(old).items() ^ self.list_commit(new).items()})
+    list_entries = list_commit
 
     def list_edits(self, commit):
         committed = self.list_commit(commit)

@@ -18,6 +18,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec import structs
 
+from meshkit_chaos.base.ci_run_url import ci_attempt
 from meshkit_chaos.base.clock import format_iso
 from meshkit_chaos.environments.tested_files.checkout import Checkout
 from meshkit_chaos.environments.tested_files.declarations import read_project
@@ -96,6 +97,11 @@ class MemoryRepository:
         graph.head = graph.branches[self.branch] = name
         return name
 
+    def commit_change(self, branch=None):
+        """Commit a change to the system, which makes a new build."""
+        Path("code").write_text(str(self.now))
+        return self.commit(branch)
+
     def create_branch(self, name):
         self.graph.branches[name] = self.graph.head
 
@@ -116,9 +122,10 @@ class MemoryRepository:
         return self.record(shlex.join(("run", *words, f"--subject=commit={commit}", f"--subject=branch={branch}")))
 
     def run_in_ci(self, *words, **labels):
-        """Run as if the project listed the environment file under ``stamps``. Its edits stand for a slower or luckier run."""
+        """Run as a CI job whose edits of the environment file stand for a slower or luckier run, as under ``stamps``."""
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(FilesOfCommit, "read_settings", lambda files: files.committed_settings)
+            patch.setenv("CI", "true")
             return self.run(*words, **labels)
 
     def record(self, line):
@@ -235,10 +242,11 @@ class MemoryRepository:
             options=(*["--env", options.env] * bool(options.env), *(word for pair in options.var for word in ("--var", pair))),
             shard=options.shard or "",
             ci_run=os.environ.get("BUILD_URL", ""),
+            ci_attempt=ci_attempt(os.environ),
             directory=".",
             default_environment="" if options.env else path,
             system=summarise_system(tested.system, None),
-            **{key: getattr(tested, key) for key in ("tree", "checkout", "edited", "edited_tests")},
+            **{key: getattr(tested, key) for key in ("tree", "content", "checkout", "edited", "edited_tests")},
         ).with_file(options.file)
         results = []
         for scenario in chosen:

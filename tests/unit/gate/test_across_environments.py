@@ -126,9 +126,9 @@ def test_last_good_commit_is_from_the_environment_that_failed(repo):
 def test_last_good_commit_of_an_untested_build_is_the_newest_pass(repo, label):
     """An older commit passed without main's label."""
     repo.record(MANUAL.replace("branch=main", label))
-    parent = repo.commit()
+    parent = repo.commit_change()
     repo.record(NIGHT)
-    repo.commit()
+    repo.commit_change()
     assert repo.decide()["items"][0]["last_good"]["subject"]["commit"] == parent
 
 

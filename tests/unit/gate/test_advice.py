@@ -22,12 +22,12 @@ def test_override_for_a_failed_night_excludes_later_failures(repo, policy, optio
     """An override for a failed nightly run does not cover a later failure, which needs a new override."""
     repo.start(policy)
     Path("slow.yaml").write_text(MESH % SLOW)
-    repo.run("--env", "slow.yaml", *options)
+    repo.run_in_ci("--env", "slow.yaml", *options)
     build = repo.commit()
     repo.run(*options)
     repo.merge_suggested_override(build)
     assert repo.decide(build)["open"]
-    repo.run("--env", "slow.yaml", *options, commit=build)
+    repo.run_in_ci("--env", "slow.yaml", *options, commit=build)
     assert repo.blocking_codes(build) == {"a": "failed"}
     for _ in range(2):
         if repo.blocking_codes(build):
@@ -113,7 +113,7 @@ def test_the_advice_does_not_borrow_the_environment_of_another_scenario(repo, fi
     repo.commit()
     if earlier is not None:
         repo.run("big", "--file", file, *earlier)
-    build = repo.commit()
+    build = repo.commit_change()
     repo.run("a", "--env", "three.yaml")
     (line,) = (line for item in repo.decide(build)["items"] for line in item["commands"])
     assert [after for before, after in pairwise(shlex.split(line)) if before == "--env"] == expected
@@ -123,7 +123,7 @@ def test_failed_night_can_be_accepted_after_an_objective_rename(repo):
     """The suggested override uses the id that the objective had in the failed nightly run."""
     repo.start(NO_FAILED_NIGHT)
     Path("slow.yaml").write_text(MESH % SLOW)
-    repo.run("--env", "slow.yaml")
+    repo.run_in_ci("--env", "slow.yaml")
     file = Path("chaos-scenarios.yaml")
     file.write_text(file.read_text().replace("converge: one-leader", "id: elect, converge: one-leader"))
     build = repo.commit()
@@ -291,7 +291,7 @@ def test_the_advice_covers_each_required_cluster(repo):
     repo.run("--env", "eu.yaml", "--subject", "cluster=eu")
     assert "--env '…'" in repo.suggested_commands()[0]
     repo.run("--env", "us.yaml", "--subject", "cluster=us")
-    repo.commit()
+    repo.commit_change()
     for left in (["eu", "us"], ["us"]):
         lines = [shlex.split(line) for line in repo.decide()["items"][0]["commands"]]
         assert [words[words.index("--env") + 1] for words in lines] == [f"{one}.yaml" for one in left]
@@ -328,9 +328,10 @@ def test_a_failed_night_of_an_ancestor_counts(repo, label, branch, golden):
     """A failed nightly run of an ancestor commit blocks the gate, whatever branch or tag it was labelled with."""
     repo.start(NO_FAILED_NIGHT)
     Path("slow.yaml").write_text(MESH % SLOW)
+    repo.commit()
     repo.record(f"run --env slow.yaml --subject commit=HEAD --subject {label}")
     repo.branch_off(branch)
-    repo.commit()
+    repo.commit_change()
     repo.run(branch=branch)
     assert repo.blocking_codes() == {"a": "failed"}
     assert repo.decide()["sentence"] == golden

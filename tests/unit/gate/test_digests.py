@@ -43,7 +43,7 @@ def built(verdict, hours, digest, **details):
 
 def test_an_uncommitted_edit_is_not_blamed_on_the_commit_that_has_the_same_edit():
     """The gate names the uncommitted file, and does not claim that the build has the other commit's binaries."""
-    experiment = built("fail", 1, "x", context=RunContext(edited=("store.py",)))
+    experiment = built("fail", 1, "x", context=RunContext(edited=("store.py",), ci_attempt=1))
     (item,) = check("", built("fail", 3, "x", commit="002471e"), experiment, match="commit").items
     assert item.sentence.startswith("it ran with uncommitted changes in 'store.py'")
 

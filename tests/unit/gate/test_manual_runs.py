@@ -22,7 +22,7 @@ def test_the_advice_uses_the_usual_environment(repo, runs, advises_dev):
     repo.commit()
     for options in runs:
         repo.run(*options)
-    (line,) = repo.decide(repo.commit())["items"][0]["commands"]
+    (line,) = repo.decide(repo.commit_change())["items"][0]["commands"]
     assert ("dev.yaml" in line) == advises_dev
 
 

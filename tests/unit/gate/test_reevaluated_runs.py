@@ -43,7 +43,7 @@ def test_an_override_of_a_renamed_objective_is_reported(repo):
     """The build failed under the old id and passed under the new one. The decision names the override that it needed."""
     build = repo.start()
     Path("slow.yaml").write_text(MESH % SLOW)
-    repo.run("--env", "slow.yaml")
+    repo.run_in_ci("--env", "slow.yaml")
     edit_scenarios({"{converge:": "{id: elect, converge:"})
     repo.commit()
     repo.follow_advice(build)

@@ -115,7 +115,7 @@ def test_a_new_release_branch_inherits_the_failing_nights_of_main(repo):
     """Main's failed nightly runs count for a new release branch, because cutting a branch fixes nothing."""
     repo.start("failures: {at_most: 0, nights: 5}\n")
     Path("slow.yaml").write_text(MESH % SLOW)
-    repo.run("--env", "slow.yaml")
+    repo.run_in_ci("--env", "slow.yaml")
     repo.commit()
     repo.branch_off("release/1.0")
     repo.commit()

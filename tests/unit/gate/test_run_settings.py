@@ -71,7 +71,7 @@ def test_advice_for_a_missing_cluster_uses_its_own_environment(repo, us, after_a
     Path("us.yaml").write_text(MESH % FAST)
     earlier = repo.commit()
     Path("us.yaml").write_text(MESH % us)
-    build = repo.commit()
+    build = repo.commit_change()
     for cluster in order:
         repo.check_out(build if cluster == "eu" else earlier)
         repo.run(*["--env", "us.yaml"] * (cluster == "us"), "--subject", f"cluster={cluster}")
@@ -121,8 +121,9 @@ def test_advice_has_no_variable_that_the_build_lacks(repo, options):
 
 
 @pytest.mark.parametrize(("own", "after_advice"), [(FAST, {}), (SLOW + 2, {"a": "failed"})])
-def test_an_accepted_failure_with_later_settings_is_no_result_of_the_build(repo, own, after_advice):
+def test_an_accepted_failure_with_later_settings_is_no_result_of_the_build(repo, monkeypatch, own, after_advice):
     """The build may be slower than the time that the override accepts."""
+    monkeypatch.setenv("CI", "true")
     repo.start()
     Path("mesh.yaml").write_text(MESH % own)
     build = repo.commit()

@@ -40,39 +40,6 @@ def test_other_edits_do_not_matter(repo):
     assert repo.decide()["open"]
 
 
-@pytest.mark.parametrize(
-    ("file", "stays"),
-    [
-        ("README.md", True),
-        ("probes/lib.sh", True),
-        ("other/main.py", True),
-        ("src/version.py", True),
-        ("src/node.py", False),
-        ("help/used.md", False),
-    ],
-)
-def test_only_a_change_of_the_system_clears_a_failure(repo, file, stays):
-    """The next commit passes by luck."""
-    write("mesh.yaml", MESH % SLOW)
-    repo.run_in_ci()
-    write("mesh.yaml", MESH % FAST)
-    write(file)
-    repo.commit()
-    repo.run()
-    assert repo.blocking_codes() == ({"a": "failed"} if stays else {})
-
-
-def test_a_failure_of_an_edited_system_stays_with_its_label_only(repo, build):
-    """The next commit has the build's files, which never failed."""
-    write("mesh.yaml", MESH % SLOW)
-    repo.run()
-    write("mesh.yaml", MESH % FAST)
-    repo.run()
-    repo.commit()
-    repo.run()
-    assert (repo.blocking_codes(build), repo.blocking_codes()) == ({"a": "failed"}, {})
-
-
 def test_projects_neither_require_nor_credit_each_other(repo):
     """The other project has a scenario with the same id, and one of its own."""
     text = Path("chaos-scenarios.yaml").read_text()

@@ -145,7 +145,16 @@ def decide(job: TrustedJob, subject: Subject, *, tested: bool, overrides_ref: st
     def check() -> int:
         with reading_project_at(job.ref):
             policy = read_policy(job.project.policy_file, job.ref)
-            made = check_release(gate, policy, subject, history=job.history, artifacts=job.artifacts, tested=tested)
+            made = check_release(
+                gate,
+                policy,
+                subject,
+                history=job.history,
+                artifacts=job.artifacts,
+                remote=job.remote,
+                is_pulled=True,
+                tested=tested,
+            )
             job.steps.show(decision_text(made, colour=job.steps.console.colour))
         return made.exit_code
 

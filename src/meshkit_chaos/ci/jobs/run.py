@@ -331,7 +331,9 @@ def build_request(
         selection=selection,
         timing=timing,
         jobs=options.jobs,
-        build=BuildUnderTest(labels={key: value for key, value in labels.items() if value}, deployed=options.deployed),
+        build=BuildUnderTest(
+            labels={key: value for key, value in labels.items() if value}, deployed=options.deployed, is_from_ci_job=True
+        ),
     )
 
 

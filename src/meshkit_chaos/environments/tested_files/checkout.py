@@ -40,9 +40,10 @@ class Checkout:
         rows = (row.partition("\t") for row in self._lines("ls-tree", "-rz", commit))
         return {path: facts.split()[2] for facts, _, path in rows}
 
-    def list_changes(self, old: str, new: str) -> list[str]:
-        """Return the files that differ between two commits or trees."""
-        return self._lines("diff", "--name-only", "--no-renames", "-z", old, new)
+    def list_entries(self, commit: str) -> FileList:
+        """Return the mode and hash of each file in a commit or tree. A script that is no longer executable differs."""
+        rows = (row.partition("\t") for row in self._lines("ls-tree", "-rz", commit))
+        return {path: facts for facts, _, path in rows}
 
     def list_edits(self, commit: str) -> FileList:
         """Return the hash of each tracked file that differs from a commit, or ``DELETED``."""

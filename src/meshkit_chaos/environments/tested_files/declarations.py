@@ -7,7 +7,6 @@ part of the test, or part of another project.
 import hashlib
 import posixpath
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePosixPath
 from typing import Final
@@ -25,6 +24,7 @@ from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.project.loader import load_project
 from meshkit_chaos.scenario.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.slo.json_codec import encode
+from meshkit_chaos.verdict.tested_files import FileSelection
 
 TOOL_FILES: Final = (PROJECT_FILE, SCENARIOS, TESTS, POLICY, OVERRIDES, ROUTES, MODULES)
 DOCUMENTATION: Final = (".md", ".rst")
@@ -32,18 +32,8 @@ SYSTEM_KEYS: Final = ("kind", "env", "vars", "joined", "simulated", "settings")
 """The fields of an environment that only configure the system. See ``hash_settings`` for those that also serve the test."""
 
 
-@dataclass(frozen=True, kw_only=True)
-class Declarations:
-    """Paths and globs from the repository's root. A directory stands for everything in it."""
-
-    inputs: tuple[str, ...]
-    sources: tuple[str, ...]
-    """The ``binaries`` that no command builds."""
-    test: tuple[str, ...]
-    stamps: tuple[str, ...]
-    own: frozenset[str]
-    """The tool's files. The system's settings in an environment file are compared by their values."""
-    other_projects: tuple[str, ...]
+class Declarations(FileSelection, frozen=True, kw_only=True):
+    """The rules that apply a project's declarations to the paths of a repository."""
 
     def is_system(self, path: str) -> bool:
         """Return whether a tracked file belongs to the system."""
@@ -94,7 +84,7 @@ def read_declarations(
         sources=tuple(path for version in list_versions(environment) for path in source_paths(version)),
         test=(*from_root(project.test_inputs), *find_scripts(scenarios, environment, tracked)),
         stamps=from_root(project.stamps),
-        own=frozenset((*own_files, *map(str, project.listed_files))),
+        own=tuple(dict.fromkeys((*own_files, *map(str, project.listed_files)))),
         other_projects=tuple(folder for folder in projects if not matches(home or ".", (folder,)) and folder != "."),
     )
 

@@ -1,6 +1,7 @@
 """Lists the files that a run is about to test, and compares them with the commit in its label."""
 
-from collections.abc import Mapping, Sequence
+import posixpath
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 
@@ -9,17 +10,31 @@ from msgspec import structs
 from meshkit_chaos.environments.binaries.directories import hash_content, is_skipped, list_build
 from meshkit_chaos.environments.binaries.verification import NotReadable, digest_of
 from meshkit_chaos.environments.tested_files.checkout import DELETED, Checkout, is_outside
+from meshkit_chaos.environments.tested_files.content import read_content
 from meshkit_chaos.environments.tested_files.declarations import (
     Declarations,
     hash_settings,
     is_never_system,
     matches,
+    nearest_project,
+    project_folders,
     read_declarations,
 )
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.input_files import load_environment_if_valid, read_environment_sources
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.verdict.tested_files import INPUTS, SETTINGS, FileList, by_top_level, differing_paths, hash_list
+from meshkit_chaos.scenario.project.settings import PROJECT_FILE
+from meshkit_chaos.verdict.tested_files import (
+    INPUTS,
+    SETTINGS,
+    Content,
+    ContentScope,
+    FileList,
+    FileSelection,
+    by_top_level,
+    differing_paths,
+    hash_list,
+)
 
 
 class FilesOfCommit:
@@ -43,6 +58,8 @@ class FilesOfCommit:
         self._own = [checkout.name_of(path) for path in (file, *sources) if path]
         self._tracked = checkout.list_commit(commit)
         folder = checkout.name_of(Path(file or environment.path).parent)
+        folder = checkout.name_of(self._on_disk.parent) if is_outside(folder) else folder
+        self.project_folder = nearest_project(posixpath.join(folder, ""), project_folders(self._tracked))
         self.declared = read_declarations(
             checkout,
             commit,
@@ -50,13 +67,27 @@ class FilesOfCommit:
             environment=structs.replace(environment, path=self.environment_file),
             scenarios=scenarios,
             own_files=(*self._own, *supplied),
-            folder=checkout.name_of(self._on_disk.parent) if is_outside(folder) else folder,
+            folder=folder,
         )
 
     @cached_property
     def committed(self) -> FileList:
         """The system as the commit has it."""
         return self.system_of(self.commit)
+
+    def read_content(self) -> Content:
+        """Return the commit's content. Paths outside the repository are left out, because no commit has them."""
+
+        def inside(paths: Iterable[str]) -> tuple[str, ...]:
+            return tuple(path for path in paths if not is_outside(path))
+
+        project_file = posixpath.normpath(posixpath.join(self.project_folder or ".", PROJECT_FILE))
+        scope = ContentScope(
+            selection=FileSelection(**{key: inside(paths) for key, paths in structs.asdict(self.declared).items()}),
+            environment_file="" if is_outside(self.environment_file) else self.environment_file,
+            test_files=inside((*self._own, *self._supplied, project_file)),
+        )
+        return read_content(self.checkout, self.commit, scope)
 
     def system_of(self, commit: str, edits: Mapping[str, str] | None = None) -> FileList:
         """Return every file of the system in a commit with these edits. Version stamps stay as they are in the label."""

@@ -67,7 +67,7 @@ class Case:
         }
         for failure in self.same_system:
             known = found.get(key := (failure.stored.invocation, failure.stored.scenario))
-            if (known is None or known.standing == "other-build") and (carried := carry(self.build, self.requirement, failure)):
+            if (known is None or not known.is_failure) and (carried := carry(self.build, self.requirement, failure)).is_failure:
                 found[key] = carried
         return tuple(sorted(found.values(), key=lambda one: (one.result.at, one.result.invocation), reverse=True))
 
@@ -87,7 +87,7 @@ class Case:
     def find_unanswered(self, slot: Slot) -> Announcement | None:
         """Return the newest announced run of a slot that has no result (rule 4)."""
         results = [found for found in self.results if slot.contains(found)]
-        commit = [found for found in results if self.build.subject.is_commit(found.result.subject.get("commit", ""))]
+        commit = [found for found in results if self.build.subject.has_content_of(found.result)]
         # Another run must show as much as the announced one would have, although it may have built other binaries.
         replacing = (*self.within(slot), *(found for found in commit if found.standing == "other-build"))
         announcements = self.build.announcements

@@ -14,6 +14,7 @@ from meshkit_chaos.gate.decision.limits import (
     with_tolerance,
     without_misleading_times,
 )
+from meshkit_chaos.gate.decision.strictness import find_relaxations
 from meshkit_chaos.gate.policy.fault_coverage import can_repeat_faults
 from meshkit_chaos.gate.policy.known_failures import without_known_failures
 from meshkit_chaos.gate.policy.model import Requirement
@@ -21,20 +22,17 @@ from meshkit_chaos.gate.policy.required import DefinedScenario, Place
 from meshkit_chaos.gate.policy.selection import in_required_class
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import PastScenario, RecordedScenarios
-from meshkit_chaos.history.timeline import commit_hash_of
-from meshkit_chaos.verdict.tested_files import describe_mismatch
+from meshkit_chaos.history.timeline import commit_hash_of, is_same_commit
+from meshkit_chaos.verdict.tested_files import Mismatch, describe_mismatch
 
-Standing = Literal["counts", "weaker", "unproven", "set-aside", "carried", "other-class", "other-build"]
-"""What a result is worth. Only ``counts`` can open the gate, and a failure blocks unless it is of another class or build.
+Standing = Literal["counts", "weaker", "unproven", "set-aside", "carried", "dismissed", "other-class", "other-build"]
+"""What a result is worth. Only ``counts`` can open the gate, and a failure blocks unless its standing is in ``_HARMLESS``.
 
-``weaker``: its test was less strict than required. ``unproven``: it has the build's name, but may have tested something else.
+``weaker``: its test was less strict than required. ``unproven``: it is not known to have tested the build as it is.
 ``set-aside``: it was invalidated or pruned. ``carried``: it is a failure of the same system under another name.
+``dismissed``: it is a failure of something that is not required of the build.
 """
-_AFTER_AN_EXPERIMENT: Final = (
-    "a failure blocks the commit in its label; if the commit's own system is healthy, test and release a new commit, even an "
-    "empty one, and run experiments without `--subject commit=…`"
-)
-_HARMLESS: Final[tuple[Standing, ...]] = ("other-class", "other-build")
+_HARMLESS: Final[tuple[Standing, ...]] = ("dismissed", "other-class", "other-build")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,39 +56,76 @@ class Classified:
 
 
 def classify(build: Build, requirement: Requirement, examined: Examined) -> Classified:
-    """Classify a result that has the build's commit label or some of its digests."""
+    """Classify a result that has the build's commit label, its content or some of its digests."""
     subject, stored, found = build.subject, examined.stored, hold_to_requirement(build, requirement, examined)
-    result = found.result
     if found.standing in _HARMLESS:
         return found
     if not subject.tested_by(stored):
-        is_own_failure = result.verdict == "fail" and subject.is_named_by_failure(result)
-        return _with(found, "unproven" if is_own_failure else "other-build", *_explain_other_build(subject, stored))
-    if not stored.counts or examined.is_pruned:
+        is_own_failure = found.is_failure and subject.is_named_by_failure(stored)
+        found = _with(found, "unproven" if is_own_failure else "other-build", *_explain_other_build(subject, stored))
+    elif not stored.counts or examined.is_pruned:
         reason = next((run.invalidated for run in stored.runs if run.invalidated), "")
-        return _with(found, "set-aside", f"marked invalid without an approval ({reason})" if reason else "since pruned")
-    context = stored.context
-    # Digests that the user gave identify the binaries, and so does a system that reports its commit.
-    reported = {digest for run in stored.runs for digest in run.binaries.values()}
-    is_identified = bool(subject.all_digests) and not subject.are_digests_inferred
-    is_identified = is_identified or bool(reported and all(map(subject.is_commit, reported)))
-    unconfirmed = context.unconfirmed if stored.runs and not is_identified else ""
-    mismatch = describe_mismatch(context.edited_files, context.checkout, unconfirmed, outdated=context.outdated)
-    if mismatch and subject.given_commit:
-        hint = _AFTER_AN_EXPERIMENT if result.verdict == "fail" else mismatch.hint
-        return _with(found, "unproven", f"it ran with {mismatch.cause}", hint)
-    return found
+        found = _with(found, "set-aside", f"marked invalid without an approval ({reason})" if reason else "since pruned")
+    elif doubt := _find_doubt(subject, examined):
+        found = _with(found, "unproven", doubt.cause, "" if found.is_failure else doubt.hint)
+    if not found.is_failure:
+        return found
+    if is_failed_experiment(build, found, examined):
+        return _with(found, "dismissed", f"it ran outside CI with {stored.context.describe_experiment()}")
+    return _carry_failure(build, found, examined) if stored.invocation in subject.same_content else found
 
 
-def carry(build: Build, requirement: Requirement, examined: Examined) -> Classified | None:
-    """Classify a failure of the same system in another commit, if it counts against this build (rule 5)."""
-    failure, found = examined.stored, hold_to_requirement(build, requirement, examined)
-    if not found.is_failure or (build.policy_ref and _is_no_longer_required(found, examined.record)):
-        return None
+def carry(build: Build, requirement: Requirement, examined: Examined) -> Classified:
+    """Classify a failure of the same system that has none of the build's names (rule 5)."""
+    found = hold_to_requirement(build, requirement, examined)
+    if examined.stored.context.has_committed_system and is_failed_experiment(build, found, examined):
+        return _with(found, "dismissed", "")
+    return _carry_failure(build, _with(found, "carried", ""), examined) if found.is_failure else found
+
+
+def _carry_failure(build: Build, found: Classified, examined: Examined) -> Classified:
+    failure = examined.stored
     name = commit_hash_of(failure)[:12] or failure.subject.get("commit") or "an unnamed build"
+    edits = f" with {failure.context.describe_edits()}" if failure.context.edited_files else ""
+    why = f"the same system failed in {name}{edits} at {format_utc_minute(failure.at)}"
+    if build.policy_ref and _is_no_longer_required(found, examined.record):
+        return _with(found, "dismissed", f"{why}, but under a test that is no longer required")
     hint = "if a fix lies outside the environment's `binaries`, list its files under `inputs` in the project file"
-    has_binaries = any(run.executables for run in failure.runs)
-    return _with(found, "carried", f"the same system failed in {name} at {format_utc_minute(failure.at)}", hint * has_binaries)
+    has_binaries = build.policy.match == "digest" and any(run.executables for run in failure.runs)
+    return _with(found, found.standing, why, hint * has_binaries)
+
+
+def is_failed_experiment(build: Build, failure: Classified, examined: Examined) -> bool:
+    """Return whether a local run's uncommitted edits may have caused its failure, so that it blames no commit (rule 5).
+
+    Edits that left the system and the test as they were cannot have. Otherwise a comment would allow retries until a pass.
+    """
+    stored, record = examined.stored, examined.record
+    if not build.is_experiment(stored):
+        return False
+    if not (stored.context.has_committed_system and failure.defined and record and stored.scenario in record.scenarios):
+        return True
+    changes = (*examined.relaxations, *find_relaxations(record.without_options(stored.scenario), failure.defined.scenario))
+    return any(not change.objective for change in changes) or _is_no_longer_required(failure, record)
+
+
+def _find_doubt(subject: Subject, examined: Examined) -> Mismatch | None:
+    """Return why a result that has the build's name or content is not known to have tested the build (rules 1 and 3)."""
+    stored, context = examined.stored, examined.stored.context
+    if not subject.given_commit:
+        return None
+    # Digests that the user gave identify the binaries, and so does a system that reports its commit.
+    label, reported = stored.subject.get("commit", ""), {digest for run in stored.runs for digest in run.binaries.values()}
+    is_identified = bool(subject.all_digests) and not subject.are_digests_inferred
+    is_identified = is_identified or bool(reported and all(is_same_commit(label, digest) for digest in reported))
+    unconfirmed = context.unconfirmed if stored.runs and not is_identified else ""
+    if mismatch := describe_mismatch(context.edited_files, context.checkout, unconfirmed, outdated=context.outdated):
+        return Mismatch(f"it ran with {mismatch.cause}", mismatch.hint)
+    if subject.is_label_of(stored):
+        return None
+    if examined.build_content != context.content:
+        return Mismatch(f"commit {label[:12]} has the same system, but another test, project file or version stamp", "")
+    return Mismatch(f"commit {label[:12]} has the same system, but it ran with --var", "") if context.variables else None
 
 
 def hold_to_requirement(build: Build, requirement: Requirement, examined: Examined) -> Classified:
@@ -147,7 +182,7 @@ def _explain_other_build(subject: Subject, result: PastScenario) -> tuple[str, s
     label = result.subject.get("commit", "")
     if label in subject.movable:
         return f"it is stored as commit={label}, and that name may have pointed to another commit then", ""
-    if subject.given_commit and not subject.is_commit(label):
+    if subject.given_commit and not subject.has_content_of(result):
         hint = "to release the binaries whatever their commit is, pass only --digest"
         return f"the same binaries ran with commit={label or '(none)'}", hint
     others = {name: digest for run in result.runs for name, digest in subject.other_programs(run.binaries).items()}

@@ -17,9 +17,10 @@ from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.owners import have_common_name
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.tested_files import Content
 
 LOOKBACK: Final = Duration.parse("14d")
-"""How far back results are searched for digests, and failures for the same files, unless a ``fresh`` setting is longer."""
+"""How far back results are searched for the build's content or digests, unless a ``fresh`` setting is longer."""
 
 
 class PlannedRuns(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -77,7 +78,7 @@ class Build(Struct, frozen=True, kw_only=True):
     """Whether git shows that the policy's own branch lacks the build."""
     other_ids: Mapping[str, tuple[str, ...]] = {}
     candidates: tuple[PastScenario, ...] = ()
-    """The results that have the build's commit label or some of its digests, newest first."""
+    """The results that have the build's commit label, its content or some of its digests, newest first."""
     untracked_files: frozenset[str] = frozenset()
     """The scenario files that ran in shards, and that git never had."""
     announcements: tuple[Announcement, ...] = ()
@@ -85,6 +86,15 @@ class Build(Struct, frozen=True, kw_only=True):
     """The invocations since the last nightly run was due."""
     module_results: Mapping[str, tuple[PastScenario, ...]] = {}
     """The newest results of any build, for each module in the policy's ``exercised_within``."""
+
+    def is_experiment(self, result: PastScenario) -> bool:
+        """Return whether a result's label says nothing, because it comes from a local run with uncommitted edits (rule 5)."""
+        return self.policy.match == "commit" and result.context.is_experiment and not self.subject.has_binaries_of(result)
+
+    @property
+    def named_results(self) -> list[PastScenario]:
+        """The results whose failures stay with the build, even if it no longer has their scenario."""
+        return [one for one in self.candidates if self.subject.is_named_by_failure(one) and not self.is_experiment(one)]
 
     @property
     def is_reviewed(self) -> bool:
@@ -104,6 +114,8 @@ class Examined(Struct, frozen=True, kw_only=True):
     """The result with the required objectives and limits that its samples miss."""
     defined: DefinedScenario | None = None
     record: RecordedScenarios | None = None
+    build_content: Content | None = None
+    """The build's content, in the scope of the result's."""
     relaxations: tuple[Relaxation, ...] = ()
     other_causes: Mapping[str, str] = {}
     """The failures that are not about an objective, by run id."""

@@ -15,6 +15,8 @@ from meshkit_chaos.verdict.failure_causes import is_cause
 def note_case(case: Case, outcome: Outcome) -> Iterator[str]:
     """Yield the remarks on one case."""
     about = outcome.about
+    if outcome.code == "passed" and about and about.result.invocation in case.build.subject.same_content:
+        yield f"it ran on commit {about.result.subject['commit'][:12]}, which has the same content"
     if outcome.code not in PASSING_CODES and about is not None:
         yield from filter(None, [about.hint])
         if about.standing == "other-class" and about.result.simulated:
@@ -25,7 +27,7 @@ def note_case(case: Case, outcome: Outcome) -> Iterator[str]:
             yield "if the build is too old for this scenario, release it from a release branch, which keeps its own scenarios"
         if outcome.rule == 4 and sum(one.result.verdict == about.result.verdict for one in case.own) > 1:
             yield "it was undecided more than once, so another run may not help; `run` prints a hint on what to change"
-    if aside := [one for one in case.results if one.standing == "set-aside" and not one.is_failure]:
+    if aside := [one for one in case.results if one.standing in ("set-aside", "dismissed") and not one.is_failure]:
         reasons = "; ".join(dict.fromkeys(one.why for one in aside))
         yield f"ignored {format_count(len(aside), 'result')} of this build: {reasons}"
     # A comparison with earlier releases uses every result, so there a pass replaces nothing.
@@ -102,8 +104,8 @@ def _note_known_failures(build: Build) -> Iterator[str]:
 def _note_ignored_failures(cases: Sequence[Case], build: Build) -> Iterator[str]:
     blocking = (one for case in cases if case.requirement.mode == "blocking" for one in case.results if one.is_failure)
     counted = {(one.result.invocation, one.result.scenario, name) for one in blocking for name in one.result.objectives}
-    for result in build.candidates:
-        if not build.subject.is_named_by_failure(result) or (is_simulated_result(result) and not build.policy.simulated):
+    for result in build.named_results:
+        if is_simulated_result(result) and not build.policy.simulated:
             continue
         known = build.policy.known_failures_of(result.scenario)
         failed = (name for name, verdict in result.objectives.items() if verdict == "fail" and name not in known)

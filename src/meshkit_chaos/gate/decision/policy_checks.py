@@ -78,7 +78,7 @@ def _newest(case: Case) -> list[Classified]:
 
 def _find_lost_shards(build: Build) -> Iterator[str]:
     """Describe the CI shards that reported no result, for scenario files outside git. A run without shards makes up for one."""
-    own = [one.context for one in build.candidates if build.subject.is_commit(one.subject.get("commit", ""))]
+    own = [one.context for one in build.candidates if build.subject.has_content_of(one)]
     for file in dict.fromkeys(one.file for one in own if one.file in build.untracked_files):
         shards = {one.shard for one in own if one.file == file}
         counts = sorted(int(count) for one in shards if (count := one.partition("/")[2]).isdecimal())

@@ -10,7 +10,7 @@ from typing import Final
 from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun, Slot
-from meshkit_chaos.gate.decision.classification import Classified, hold_to_requirement
+from meshkit_chaos.gate.decision.classification import Classified, hold_to_requirement, is_failed_experiment
 from meshkit_chaos.gate.decision.limits import is_accepted, is_within
 from meshkit_chaos.gate.decision.waivers import Waivers
 from meshkit_chaos.gate.overrides.model import Override
@@ -55,8 +55,8 @@ class RecentFailures:
     def failures(self) -> list[Classified]:
         """The failures that count, newest first."""
         case, own = self._case, {one.result.invocation for one in self._case.results if one.is_failure}
-        earlier = (one for one in case.earlier_failures if one.stored.invocation not in own)
-        found = [one for one in map(self._hold, earlier) if one.is_failure]
+        earlier = ((self._hold(one), one) for one in case.earlier_failures if one.stored.invocation not in own)
+        found = [held for held, one in earlier if held.is_failure and not is_failed_experiment(self._build, held, one)]
         if case.requirement.failures is not None:
             since = start_of_counted_nights(case.requirement, case.build.now)
             of_build = (one for one in case.results if one.is_failure and one.result.at >= since)
@@ -157,11 +157,12 @@ class RecentFailures:
     def _results_since(self, failure: PastScenario, slot: Slot) -> list[Classified]:
         """Return the results of this build, and of the builds between it and the failing one, newest first."""
         descendants = self._case.descendants.get(commit_hash_of(failure))
+        by_digest = self._build.policy.match == "digest"
 
         def is_later(result: PastScenario) -> bool:
             is_descendant = result.at > failure.at if descendants is None else commit_hash_of(result) in descendants
             has_label = result.subject.get("commit") == failure.subject.get("commit") and "commit" in result.subject
-            return is_descendant and not has_label and compare_builds(failure, result) == "different"
+            return is_descendant and not has_label and compare_builds(failure, result, by_digest=by_digest) == "different"
 
         between = (one for one in self._earlier_results if is_later(one.result))
         own = (one for one in self._case.results if one.standing in ("counts", "weaker", "set-aside"))

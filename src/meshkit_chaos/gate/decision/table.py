@@ -37,6 +37,7 @@ _INTERRUPTIONS: Final = {"aborted": " (it was aborted)", "crashed": " (its runne
 _UNCOUNTED_CODES: Final[dict[str, ItemCode]] = {
     "weaker": "no-objective",
     "unproven": "other-subject",
+    "dismissed": "other-subject",
     "other-build": "other-subject",
     "other-class": "other-class",
 }
@@ -62,7 +63,7 @@ def _check_failures(case: Case, waivers: Waivers, lacking: Sequence[Outcome]) ->
     if not blocking:
         return None
     first = blocking[0]
-    why = f"{first.why}: " if first.why and first.standing != "weaker" else ""
+    why = f"{first.why}: " if first.why and not first.eased else ""
     why = f"under the id {first.result.scenario}, {why}" if first.result.scenario != case.scenario else why
     sentence = prefix_with_cluster(
         first.result, why + _describe_failure(first.result, waivers.unaccepted(first.result, "fail"))

@@ -9,7 +9,6 @@ from meshkit_chaos.base.errors import ChaosError
 from meshkit_chaos.gate.decision.evaluate import close_decision
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.model import Decision
-from meshkit_chaos.history.files.bundles import commit_key
 from meshkit_chaos.history.files.decisions import decision_names, used_override
 from meshkit_chaos.history.files.inventory import (
     StoredFiles,
@@ -63,19 +62,21 @@ class HistoryCheck:
 
     def _find_damage(self, sources: Sources) -> Iterator[_Problem]:
         subject, files, status = sources.subject, self._files, read_pull_status(self._store)
-        commits = {commit_key(name) for name in (subject.commit, subject.full_hash, *subject.movable) if name}
         if status.failure:
             yield status.failure, "make sure that `meshkit-chaos history pull` works, and try again"
-        yield from ((f"the history is damaged: {one.why}", _REPAIR) for one in status.damage if one.commit in ("", *commits))
+        for damage in status.damage:
+            if not damage.commit or sources.has_commit_key(damage.commit):
+                yield f"the history is damaged: {damage.why}", _REPAIR
         for lost in (one for one in files.lost.values() if one.outcome != PASSED):
-            if (lost.commit in commits or not commits) and self._index.bundle_of(lost.invocation) is None:
+            if (not subject.commit or sources.has_commit_key(lost.commit)) and self._index.bundle_of(lost.invocation) is None:
                 sentence = f"the invocation {lost.invocation} did not pass, and its results are lost"
                 yield sentence, "import its results again, or test and release another commit"
-        own = {one.invocation for one in sources.candidates if subject.tested_by(one) or subject.is_named_by_failure(one)}
+        own = {one.invocation for one in sources.candidates if subject.is_concerned_by(one)}
         bundles = [name for name in map(self._index.bundle_of, sorted(own)) if name in files.known]
+        options = " ".join(f"--commit {commit}" for commit in sources.commits)
         for name in bundles if status.is_partial and not self._accepts_partial else ():
             if name not in files.bundles and name not in files.dropped:
-                yield f"the bundle {name} was not pulled", "pass this build's commit to `meshkit-chaos history pull --commit`"
+                yield f"the bundle {name} was not pulled", f"run `meshkit-chaos history pull` with {options}"
         unsound = find_unsound_bundles(files, bundles, may_be_missing=status.is_partial)
         yield from ((f"the history is damaged: {why}", _REPAIR) for _, why in unsound)
         # A decision that used an override counts its renewals, and may be the only record of a revocation.
@@ -83,8 +84,8 @@ class HistoryCheck:
             *sorted(files.bundles.intersection(bundles).difference(files.dropped)),
             *filter(used_override, decision_names(self._store)),
         ]
-        damage = filter(None, (find_damage(*file) for file in read_files(self._store, checked)))
-        yield from ((f"the history is damaged: {why}", _REPAIR) for why in damage)
+        reasons = filter(None, (find_damage(*file) for file in read_files(self._store, checked)))
+        yield from ((f"the history is damaged: {why}", _REPAIR) for why in reasons)
 
     def _find_unindexed(self, sources: Sources, decision: Decision) -> Iterator[_Problem]:
         if not decision.open:
@@ -102,7 +103,7 @@ class HistoryCheck:
                 yield f"the history is damaged: {UNKNOWN_RESULT}: {name}", _REPAIR
             for result in record.scenarios if record else ():
                 where = f"{result.scenario}: {result.verdict}, invocation {result.invocation}"
-                if result.verdict != "pass" and (subject.tested_by(result) or subject.is_named_by_failure(result)):
+                if result.verdict != "pass" and (subject.is_concerned_by(result) or sources.has_content_of(result)):
                     yield f"the history index is missing a result of this build ({where})", _REBUILD
                 if result.verdict == "fail" and (counts_nights or any(run.spread for run in result.runs)):
                     yield f"the history index is missing a failure that may also count against this build ({where})", _REBUILD

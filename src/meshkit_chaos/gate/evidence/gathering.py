@@ -35,7 +35,7 @@ _MAX_EXERCISE_RESULTS: Final = 30
 def gather_evidence(sources: Sources) -> tuple[Build, list[Case]]:
     """Return what is known about the build, and a case for each scenario of each requirement."""
     build, outside_git = _gather_build(sources), list(_find_scenarios_outside_git(sources))
-    failed = [one for one in sources.candidates if one.verdict == "fail" and sources.subject.is_named_by_failure(one)]
+    failed = [result for result in build.named_results if result.verdict == "fail"]
     cases: list[Case] = []
     for requirement in sources.policy.requirements:
         required = _select(sources, requirement, outside_git)
@@ -161,15 +161,21 @@ def _find_recorded_definition(sources: Sources, scenario: str, own: Sequence[Pas
 
 
 def _has_same_system(sources: Sources, failure: PastScenario, own: Sequence[PastScenario]) -> bool:
-    """Compare a failure with the build: by the lists of files in its ``own`` results, by digests, or else by git (rule 5)."""
-    if any(compare_builds(failure, one) != "different" for one in own):
+    """Return whether a failure is of the build, although its label is not among the build's (rule 5).
+
+    It may be older than those results. Or it used the same files as one of the ``own`` results: before they were committed,
+    under another name of the environment file, or in a version that stored no content.
+    """
+    by_digest, context, content = sources.policy.match == "digest", failure.context, sources.content_like(failure)
+    if sources.has_content_of(failure) and (context.has_committed_system or not context.is_experiment):
         return True
-    git, context = sources.git, failure.context
-    if context.system and any(one.context.system and place_of(one) == place_of(failure) for one in own):
-        return False
-    if sources.subject.all_digests:
-        return sources.subject.has_binaries_of(failure)
-    return bool(git and git.build and not (context.edited_files or context.checkout) and git.has_system_of(context))
+    if content and context.has_committed_system:
+        own = [result for result in own if result.context.content != content]  # git has compared these, with their modes
+    own = [result for result in own if by_digest or result.context.has_committed_system]
+    if any(compare_builds(failure, result, by_digest=by_digest) != "different" for result in own):
+        return True
+    is_compared = context.system and any(one.context.system and place_of(one) == place_of(failure) for one in own)
+    return not is_compared and sources.subject.has_binaries_of(failure)
 
 
 def _load_earlier_results(
@@ -182,5 +188,5 @@ def _load_earlier_results(
         failures = (*failures, *sources.load(structs.replace(query, verdicts=("fail",))))
     failed = [one for one in newest_first(failures) if one.at >= since and sources.is_earlier(one)]
     results = sources.load(query) if limit is None and any(distinct_windows(failed)) else ()
-    credited = (one for one in results if not (one.context.edited_files or one.context.checkout or one.context.unconfirmed))
+    credited = (one for one in results if one.context.has_committed_system and not one.context.unconfirmed)
     return failed, list(filter(sources.is_earlier, credited))

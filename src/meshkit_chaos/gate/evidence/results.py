@@ -41,6 +41,7 @@ def examine(sources: Sources, scenario: str, variants: Sequence[DefinedScenario]
         remeasured=remeasured,
         defined=defined,
         record=record,
+        build_content=sources.content_like(stored),
         relaxations=relaxations,
         other_causes=_find_other_causes(sources, stored) if has_failed else {},
         is_pruned=sources.is_pruned(stored),
@@ -57,8 +58,7 @@ def _remeasure(sources: Sources, stored: PastScenario, defined: DefinedScenario,
     required, wanted = _scenario_in(sources, defined, used), _required_environment(sources, stored, defined, used)
     # Another size shows nothing, and the samples of other builds are not pulled.
     is_same_size = not (wanted and used) or len(wanted.members) == len(used.members)
-    is_own = sources.subject.tested_by(stored) or sources.subject.is_named_by_failure(stored)
-    if is_same_size and is_own and (stricter := find_stricter_scenario(required, ran, used)):
+    if is_same_size and sources.subject.is_concerned_by(stored) and (stricter := find_stricter_scenario(required, ran, used)):
         result = with_missed_objectives(stored, sources.records.verdicts(stored.invocation, stricter))
     limits = {own.id: one.within.ns for one, own in pair_objectives(required, ran) if one.within and has_limit(one)}
     return with_lower_limits(result, limits)

@@ -15,8 +15,6 @@ from typing import Final
 from meshkit_chaos.base.git import git_output
 from meshkit_chaos.environments.tested_files.checkout import Checkout
 from meshkit_chaos.environments.tested_files.declarations import (
-    is_never_system,
-    matches,
     nearest_project,
     project_folders,
     read_declarations,
@@ -27,7 +25,7 @@ from meshkit_chaos.gate.policy.environments import list_environments
 from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.gate.policy.required import DefinedScenario, LimitSource, Obstacle, Place, RequiredTests
 from meshkit_chaos.gate.policy.selection import explicit_scenarios
-from meshkit_chaos.history.model import PastScenario, RunContext
+from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.history.views.renames import related_ids
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.input_files import SCENARIOS
@@ -142,20 +140,6 @@ class GitScenarios:
             self.checkout, defined.commit, tracked, environment=environment, scenarios=[defined.scenario], folder=self.folder
         )
         return {path: tracked[path] for path in select_scripts(declared, tracked)}
-
-    def has_system_of(self, run: RunContext) -> bool:
-        """Return whether the build and a run's commit differ in no file of the system, by the build's declarations."""
-        if not self.checkout.resolve(run.tree, "tree"):
-            return False
-        project = read_project(self.checkout, self.build, self._home)
-        inputs, others = (
-            [posixpath.normpath(project.folder / path) for path in declared]
-            for declared in (project.inputs, (*project.stamps, *project.test_inputs))
-        )
-        changed = self.checkout.list_changes(run.tree, self.build)
-        return not any(
-            matches(path, inputs) or not (is_never_system(path) or matches(path, (*others, run.file))) for path in changed
-        )
 
     def _find_places(self) -> tuple[tuple[Place, ...], tuple[Place, ...], tuple[str, ...]]:
         """Return the required places, those that are newer than the build, and the project's scenario files."""

@@ -1,15 +1,16 @@
 """The reader of the history and the repository, from which the evidence about one build is gathered."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cached_property
+from functools import cache, cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.base.git import directory_in_repository
+from meshkit_chaos.base.git import directory_in_repository, git_output
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.environments.tested_files.checkout import Checkout
+from meshkit_chaos.environments.tested_files.content import read_content
 from meshkit_chaos.gate.decision.evidence import LOOKBACK
 from meshkit_chaos.gate.evidence.branches import Branches
 from meshkit_chaos.gate.evidence.commits import build_ancestry_check, commit_date, full_hash, with_git_details
@@ -18,13 +19,13 @@ from meshkit_chaos.gate.evidence.scenarios import GitScenarios
 from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.gate.policy.required import LimitSource, Obstacle, RequiredTests
 from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.files.bundles import commit_key
 from meshkit_chaos.history.model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.stores.folder import Store
-from meshkit_chaos.history.timeline import commit_hash_of, short_branch
+from meshkit_chaos.history.timeline import commit_hash_of, is_same_commit, short_branch
 from meshkit_chaos.history.views.renames import related_ids
-
-if TYPE_CHECKING:
-    from meshkit_chaos.history.store import History
+from meshkit_chaos.verdict.tested_files import Content
+lazy from meshkit_chaos.history.store import History
 
 MAX_DIGEST_RESULTS: Final = 30
 """The number of newest results, per scenario and cluster, that are searched for digests."""
@@ -72,8 +73,43 @@ class Sources:
         self.limits = self._find_limit_source(subject, labels)
         self.git = GitScenarios(checkout, policy, self.limits, subject.full_hash) if checkout and self.limits.commit else None
         self.subject = structs.replace(subject, branches=tuple(dict.fromkeys(filter(None, (self.limits.branch, *labels)))))
-        self.candidates = self._of_project(named)
-        """The results that have the build's commit label or some of its digests, newest first."""
+        self._read_content = cache(partial(read_content, checkout)) if checkout and policy.match == "commit" else None
+        others = self._load_same_content()
+        self.subject = structs.replace(self.subject, same_content=frozenset(result.invocation for result in others))
+        self.candidates = newest_first((*self._of_project(named), *others))
+        """The results that have the build's commit label, its content or some of its digests, newest first."""
+
+    @cached_property
+    def commits(self) -> tuple[str, ...]:
+        """The build's commit, and the labels of the other tested commits that have its content."""
+        labels = (result.subject["commit"] for result in self.candidates if result.invocation in self.subject.same_content)
+        return tuple(dict.fromkeys(filter(None, (self.subject.commit, self.subject.full_hash, *labels))))
+
+    def content_like(self, result: PastScenario) -> Content | None:
+        """Return the build's content in the scope of a result, if the two can be compared."""
+        build, tested = self.subject.full_hash, result.context.content
+        return self._read_content(build, tested.scope) if self._read_content and build and tested else None
+
+    def has_content_of(self, result: PastScenario) -> bool:
+        """Return whether a result's commit has the build's content, even if this clone lacks that commit (rule 1)."""
+        own, tested = self.content_like(result), result.context.content
+        return own is not None and tested is not None and own.system == tested.system
+
+    def is_same_build(self, commit: str) -> bool:
+        """Return whether a commit or tree has the build's content, in the scope of any of the build's results."""
+        if any(is_same_commit(commit, own) for own in self.commits):
+            return True
+        if not (self._read_content and self.checkout and self.checkout.resolve(commit, "tree")):
+            return False
+        contents = set(filter(None, map(self.content_like, self.candidates)))
+        return any(self._read_content(commit, own.scope).system == own.system for own in contents)
+
+    def has_commit_key(self, key: str) -> bool:
+        """Return whether the ``commit_key`` in the name of an unreadable file may stand for this build."""
+        if key in map(commit_key, (*self.commits, *self.subject.movable)):
+            return True
+        known = git_output(self.checkout.root, "rev-list", "--all", "HEAD").split() if self.checkout else ()
+        return any(commit_key(commit) == key and self.is_same_build(commit) for commit in known)
 
     @cached_property
     def required(self) -> RequiredTests:
@@ -140,7 +176,7 @@ class Sources:
 
         Where git lacks a commit, the builds of a branch are taken to be in the order of their first results.
         """
-        if self.subject.tested_by(result) or self.subject.is_named_by_failure(result):
+        if self.subject.is_concerned_by(result):
             return False
         commit = commit_hash_of(result)
         if self.is_comparable_in_git(commit):
@@ -202,10 +238,22 @@ class Sources:
         return newest_first(
             one
             for one in found
-            if subject.is_commit(one.subject.get("commit", ""))
+            if subject.is_label_of(one)
             or one.subject.get("commit") in subject.movable
             or any(digests.intersection(run.binaries.values()) for run in one.runs)
         )
+
+    def _load_same_content(self) -> list[PastScenario]:
+        """Load the recent results of the other commits that have the build's content."""
+        if not (self._read_content and self.subject.full_hash):
+            return []
+        # An invocation's results share their content, so only the first one of each is examined.
+        firsts = {invocation.announced[0] for invocation in self.reader.invocations(since=self._since) if invocation.announced}
+        query = ResultQuery(since=self._since, invalidated=True)
+        samples = self.load(structs.replace(query, scenarios=tuple(sorted(firsts)))) if firsts else ()
+        commits = {one.subject["commit"] for one in samples if not self.subject.is_label_of(one) and self.has_content_of(one)}
+        found = (self.load(structs.replace(query, subject={"commit": commit})) for commit in commits)
+        return [result for results in found for result in results if self.has_content_of(result)]
 
     def _infer_commit(self, subject: Subject, named: Sequence[PastScenario]) -> str:
         """Return the latest commit at which the digests ran, because only a commit shows a build's branch and scenarios."""

@@ -109,6 +109,8 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         settings=plan_digest(record, binaries=False) if record is not None else "",
         unseeded_settings=_unseeded_settings(record) if record is not None else "",
         ci_run=started.ci_run,
+        ci_attempt=started.ci_attempt,
+        content=started.content,
         tree=started.tree,
         system=summarise_system(started.system, record),
         unconfirmed=started.unconfirmed,

@@ -48,7 +48,13 @@ def identify_tested_files(
         return _warn(TestedFiles(unconfirmed=unconfirmed)), tuple
     files = FilesOfCommit(checkout, checkout.resolve(commit), environment, scenarios, file, supplied=supplied)
     test, edited_tests = _list_test(files, environment, scenarios, file)
-    tested = TestedFiles(test=test, edited_tests=edited_tests, tree=checkout.resolve(commit, "tree"), unconfirmed=unconfirmed)
+    tested = TestedFiles(
+        test=test,
+        edited_tests=edited_tests,
+        content=files.read_content(),
+        tree=checkout.resolve(commit, "tree"),
+        unconfirmed=unconfirmed,
+    )
     if is_running:
         return _warn(structs.replace(tested, system=files.shorten(files.committed, files.committed_settings))), tuple
     find_edits: EditFinder = tuple
@@ -145,6 +151,6 @@ def _warn(tested: TestedFiles) -> TestedFiles:
     if mismatch := describe_mismatch(tested.edited, checkout, tested.unconfirmed, outdated=tested.outdated):
         logger.warning(
             f"warning: the gate will not count a pass for the labelled commit, because this run uses {mismatch.cause}; "
-            f"{mismatch.hint}. A failure does count, so omit `--subject commit=…` to experiment"
+            f"{mismatch.hint}"
         )
     return tested

@@ -60,8 +60,8 @@ class ProjectText(StrictModel):
         "`environments`."
     )
     inputs: list[Line] | None = optional_key(
-        "Files, directories or globs that belong to the system besides its `binaries`, such as configuration files. A change "
-        "to one of them makes a new build.",
+        "Files, directories or globs that belong to the system but would be left out, such as Markdown files that it "
+        "serves. With `match: digest`, list the files that the `binaries` read. A change to one of them makes a new build.",
         as_list_field(ProjectSettings.inputs),
         examples=[["conf"]],
     )
@@ -73,7 +73,7 @@ class ProjectText(StrictModel):
     )
     stamps: list[Line] | None = optional_key(
         "Files, directories or globs that a job writes before it runs, such as a version file. A pass counts although they "
-        "differ from the commit.",
+        "differ from the commit, and a commit that changes only them clears no failure.",
         as_list_field(ProjectSettings.stamps),
         examples=[["src/_version.py"]],
     )
