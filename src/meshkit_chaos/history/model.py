@@ -132,6 +132,8 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The attempt of the CI run, from 1. It is 0 outside CI, and in the results of earlier versions."""
     unconfirmed: Unconfirmed = ""
     """Why nothing shows that the system came from the labelled commit."""
+    prebuilt: tuple[str, ...] = ()
+    """The images and paths that are not known to come from the labelled commit."""
     checkout: str = ""
     """The commit whose binaries or files were deployed, if that is known to differ from the result's label."""
     edited: tuple[str, ...] = ()

@@ -116,7 +116,7 @@ def _record_inputs(request: RunRequest, target: RunTarget, file: ScenarioFile) -
         commit=build.labels.get("commit", ""),
         built=options.built,
         deployed=build.deployed,
-        supplied=tuple(build.retest.files) if build.retest else (),
+        retest=build.retest,
     )
     arguments = replace(options, variables=redactor.variables(options.variables)).to_arguments()
     environment_file = portable_path(target.description.path)

@@ -136,6 +136,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     edited_tests: tuple[str, ...] = ()
     outdated: bool = False
     scenario_checkouts: dict[str, str] = {}
+    prebuilt: dict[str, tuple[str, ...]] = {}
     repeat: int = 0
     spread: int = 0
 

@@ -1,7 +1,11 @@
 """The lists of paths and hashes that a run records, how two of them differ, and why a run did not test its commit."""
 
 import hashlib
-from collections.abc import Mapping, Sequence
+import json
+import posixpath
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from fnmatch import fnmatchcase
 from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
@@ -74,6 +78,8 @@ class TestedFiles(Struct, frozen=True, kw_only=True):
     """Like ``checkout``, for the scenarios whose ``binaries`` lie in a checkout of another commit."""
     outdated: bool = False
     """Whether the differences are those of an earlier ``env up``."""
+    prebuilt: dict[str, tuple[str, ...]] = {}
+    """By scenario, the images and the paths from the project's directory that are not known to come from the commit."""
     unconfirmed: Unconfirmed = ""
     """Why nothing shows that the system came from the commit."""
 
@@ -122,7 +128,9 @@ def describe_mismatch(edited: Sequence[str], checkout: str, unconfirmed: Unconfi
         what = f"commit {checkout[:12]}" if checkout else f"another version of {names}"
         return Mismatch(f"an environment that runs {what}", "start the environment again in a clean checkout of the commit")
     if checkout:
-        return Mismatch(f"the files or binaries of commit {checkout[:12]}", "test the commit with `run --build COMMIT`")
+        return Mismatch(
+            f"the files or binaries of commit {checkout[:12]}", "build them from the commit, or use `run --build COMMIT`"
+        )
     if edited:
         return Mismatch(
             f"uncommitted changes in {names}",
@@ -136,3 +144,26 @@ def describe_mismatch(edited: Sequence[str], checkout: str, unconfirmed: Unconfi
             f"build them with `ci run --native`, or with `native build` and --built; or, if they are the commit's, {statement}",
         )
     return None
+
+
+def find_undeclared(names: Iterable[str], declared: Iterable[str]) -> tuple[str, ...]:
+    """Return the images and paths that no entry of ``third_party`` or ``built_from_commit`` covers."""
+    patterns = [posixpath.normpath(entry) + suffix for entry in declared for suffix in ("", "/*")]
+    return tuple(
+        name for name in names if not any(fnmatchcase(form, one) for form in (name, untagged(name)) for one in patterns)
+    )
+
+
+def untagged(image: str) -> str:
+    """Return an image's name without its tag and digest."""
+    return re.sub(r"(:[^/:@]*)?(@sha256:\w+)?$", "", image, count=1)
+
+
+def describe_prebuilt(names: Sequence[str]) -> Mismatch:
+    """Explain images and paths of unknown origin, with the lines that declare them."""
+    entries = json.dumps(list(dict.fromkeys(map(untagged, names))), ensure_ascii=False)
+    return Mismatch(
+        f"{format_list(map(repr, names))}, which neither git nor the run supplied",
+        f"in {PROJECT_FILE}, add `third_party: {entries}` for what does not come from your source, or "
+        f"`built_from_commit: {entries}` for what your pipeline builds before each run",
+    )

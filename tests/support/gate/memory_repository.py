@@ -64,6 +64,8 @@ class MemoryRepository:
 
     def __init__(self, monkeypatch):
         self.graph, self.history, self.now, self.branch = Graph(), MemoryHistory(), NOW - HOUR, "main"
+        self.prebuilt = ()
+        """The images and paths of unknown origin that the next runs record."""
         self._recorded, self._samples, self._overrides = {}, {}, []
         self._checkout, self.store = MemoryCheckout(Path.cwd(), self.graph), None
         monkeypatch.setattr(Checkout, "containing", lambda path: self._checkout)
@@ -133,12 +135,12 @@ class MemoryRepository:
         options = _RUN.parse_intermixed_args(shlex.split(line.removeprefix("meshkit-chaos "))[1:])
         labels = dict(pair.split("=") for pair in options.subject)
         if not options.build:
-            return self._store(options, labels | {"commit": self.graph.resolve(labels["commit"]) or labels["commit"]}, ())
+            return self._store(options, labels | {"commit": self.graph.resolve(labels["commit"]) or labels["commit"]}, None)
         given = {"branch": labels.get("branch", ""), "file": Path(options.file), "environment": options.env}
         plan, _ = retest.prepare_run(options.build, policy_ref="origin/main", patterns=options.ids, tags=(), **given)
         options.file, options.ids, options.env = plan.file, plan.scenarios, plan.environment or options.env
         with self._in_worktree(plan.commit, plan.files):
-            return self._store(options, {"commit": plan.commit, "branch": plan.branch} | labels, tuple(plan.files))
+            return self._store(options, {"commit": plan.commit, "branch": plan.branch} | labels, plan)
 
     def invalidate_newest(self):
         """Mark the runs of the newest result as invalid."""
@@ -227,7 +229,7 @@ class MemoryRepository:
             patch.setattr(self, "_checkout", MemoryCheckout(Path.cwd(), replace(self.graph, head=commit)))
             yield
 
-    def _store(self, options, labels, supplied):
+    def _store(self, options, labels, plan):
         self.now += SECOND
         name, file = f"I{self.now}", load_scenarios(Path(options.file).read_bytes(), path=options.file).value
         path = options.env or self._checkout.name_of(Path(options.file).parent / file.environment)
@@ -236,7 +238,7 @@ class MemoryRepository:
         shard, shards = map(int, (options.shard or "1/1").split("/"))
         chosen = chosen[shard - 1 :: shards]
         chosen = [with_default_spread(with_repeats(scenario, options.repeat), options.spread) for scenario in chosen]
-        origin = {"commit": labels["commit"], "built": None, "deployed": None, "supplied": supplied}
+        origin = {"commit": labels["commit"], "built": None, "deployed": None, "retest": plan}
         tested, _ = identify_tested_files(SimpleNamespace(description=environment), file.scenarios, options.file, **origin)
         context = RunContext(
             options=(*["--env", options.env] * bool(options.env), *(word for pair in options.var for word in ("--var", pair))),
@@ -253,7 +255,8 @@ class MemoryRepository:
             result, samples = simulate(scenario, environment)
             result = repeat_run(result, scenario, name=name, offset=options.offset, random=random)
             was = file.was.get(scenario.id, "")
-            results.append(structs.replace(result, invocation=name, at=self.now, subject=labels, context=context, was=was))
+            own = structs.replace(context, prebuilt=self.prebuilt)
+            results.append(structs.replace(result, invocation=name, at=self.now, subject=labels, context=own, was=was))
             self._samples[name, scenario.id] = samples, [run.run for run in result.runs]
         self.history.add(make_invocation(results), results)
         self._recorded[name] = RecordedScenarios(

@@ -92,13 +92,15 @@ class ProjectSources:
     """The local files of a system, besides those that its environment file passes to commands.
 
     Its images are built from ``contexts`` and ``dockerfiles``, with the arguments in ``build_settings``.
-    ``inputs`` are read at deployment. ``member_mounts`` are those among them that the members see as files.
+    ``inputs`` are read at deployment. ``mounts`` are the bind mounts among them, and ``member_mounts`` are those that the
+    members see as files.
     """
 
     contexts: Sequence[Path] = ()
     dockerfiles: Sequence[Path] = ()
     build_settings: str = ""
     inputs: Sequence[Path] = ()
+    mounts: Sequence[Path] = ()
     member_mounts: Sequence[Path] = ()
 
 
@@ -223,6 +225,13 @@ class Driver:
     def find_sources(self, description: EnvironmentDescription) -> ProjectSources:
         """Return the files that the system's own configuration refers to. Raises CannotRun."""
         return ProjectSources()
+
+    def find_prebuilt_images(self, description: EnvironmentDescription) -> dict[str, str]:
+        """Return the images that a deployment uses but does not build, each with the revision that it reports, or "".
+
+        Raises CannotRun or EnvironmentProblem.
+        """
+        return {}
 
     def build_images(self, description: EnvironmentDescription, relocate: Callable[[str], str]) -> dict[str, str]:
         """Build the system's images from relocated source paths, and return the value for ``with_images``.

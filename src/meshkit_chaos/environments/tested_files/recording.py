@@ -19,11 +19,12 @@ from meshkit_chaos.environments.tested_files.declarations import (
     nearest_project,
     project_folders,
     read_declarations,
+    read_project,
 )
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.input_files import load_environment_if_valid, read_environment_sources
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.project.settings import PROJECT_FILE
+from meshkit_chaos.scenario.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.verdict.tested_files import (
     INPUTS,
     SETTINGS,
@@ -59,7 +60,7 @@ class FilesOfCommit:
         self._tracked = checkout.list_commit(commit)
         folder = checkout.name_of(Path(file or environment.path).parent)
         folder = checkout.name_of(self._on_disk.parent) if is_outside(folder) else folder
-        self.project_folder = nearest_project(posixpath.join(folder, ""), project_folders(self._tracked))
+        self._home = nearest_project(posixpath.join(folder, ""), project_folders(self._tracked))
         self.declared = read_declarations(
             checkout,
             commit,
@@ -75,13 +76,23 @@ class FilesOfCommit:
         """The system as the commit has it."""
         return self.system_of(self.commit)
 
+    @cached_property
+    def project(self) -> ProjectSettings:
+        """The commit's project file."""
+        return read_project(self.checkout, self.commit, self._home)
+
+    def has_path(self, path: str) -> bool:
+        """Return whether the commit or the required test has a file or directory, or a submodule that contains it."""
+        names = (*self._tracked, *self._own, *self._supplied)
+        return path == "." or any(f"{name}/".startswith(f"{path}/") or path.startswith(f"{name}/") for name in names)
+
     def read_content(self) -> Content:
         """Return the commit's content. Paths outside the repository are left out, because no commit has them."""
 
         def inside(paths: Iterable[str]) -> tuple[str, ...]:
             return tuple(path for path in paths if not is_outside(path))
 
-        project_file = posixpath.normpath(posixpath.join(self.project_folder or ".", PROJECT_FILE))
+        project_file = posixpath.normpath(posixpath.join(self._home or ".", PROJECT_FILE))
         scope = ContentScope(
             selection=FileSelection(**{key: inside(paths) for key, paths in structs.asdict(self.declared).items()}),
             environment_file="" if is_outside(self.environment_file) else self.environment_file,

@@ -23,7 +23,7 @@ from meshkit_chaos.gate.policy.selection import in_required_class
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.timeline import commit_hash_of, is_same_commit
-from meshkit_chaos.verdict.tested_files import Mismatch, describe_mismatch
+from meshkit_chaos.verdict.tested_files import Mismatch, describe_mismatch, describe_prebuilt, find_undeclared
 
 Standing = Literal["counts", "weaker", "unproven", "set-aside", "carried", "dismissed", "other-class", "other-build"]
 """What a result is worth. Only ``counts`` can open the gate, and a failure blocks unless its standing is in ``_HARMLESS``.
@@ -45,6 +45,8 @@ class Classified:
     defined: DefinedScenario | None = None
     why: str = ""
     hint: str = ""
+    remedy: str = ""
+    """The next step, if another run would not count either."""
     eased: tuple[str, ...] = ()
     lowered: dict[str, int] = field(default_factory=dict)
     """The required limits that the result misses although it met its own."""
@@ -68,6 +70,10 @@ def classify(build: Build, requirement: Requirement, examined: Examined) -> Clas
         found = _with(found, "set-aside", f"marked invalid without an approval ({reason})" if reason else "since pruned")
     elif doubt := _find_doubt(subject, examined):
         found = _with(found, "unproven", doubt.cause, "" if found.is_failure else doubt.hint)
+    elif not _is_identified(subject, stored) and (names := find_undeclared(stored.context.prebuilt, build.policy.third_party)):
+        cause, declaration = describe_prebuilt(names)
+        remedy = f"{declaration}; merge that change, and test the new commit if the gate asks for it"
+        found = replace(_with(found, "unproven", f"it ran with {cause}"), remedy=remedy)
     if not found.is_failure:
         return found
     if is_failed_experiment(build, found, examined):
@@ -114,11 +120,7 @@ def _find_doubt(subject: Subject, examined: Examined) -> Mismatch | None:
     stored, context = examined.stored, examined.stored.context
     if not subject.given_commit:
         return None
-    # Digests that the user gave identify the binaries, and so does a system that reports its commit.
-    label, reported = stored.subject.get("commit", ""), {digest for run in stored.runs for digest in run.binaries.values()}
-    is_identified = bool(subject.all_digests) and not subject.are_digests_inferred
-    is_identified = is_identified or bool(reported and all(is_same_commit(label, digest) for digest in reported))
-    unconfirmed = context.unconfirmed if stored.runs and not is_identified else ""
+    label, unconfirmed = commit_hash_of(stored), "" if _is_identified(subject, stored) else context.unconfirmed
     if mismatch := describe_mismatch(context.edited_files, context.checkout, unconfirmed, outdated=context.outdated):
         return Mismatch(f"it ran with {mismatch.cause}", mismatch.hint)
     if subject.is_label_of(stored):
@@ -126,6 +128,13 @@ def _find_doubt(subject: Subject, examined: Examined) -> Mismatch | None:
     if examined.build_content != context.content:
         return Mismatch(f"commit {label[:12]} has the same system, but another test, project file or version stamp", "")
     return Mismatch(f"commit {label[:12]} has the same system, but it ran with --var", "") if context.variables else None
+
+
+def _is_identified(subject: Subject, result: PastScenario) -> bool:
+    """Return whether the user's digests, or a system that reports its commit, show what a result's runs tested."""
+    reported = {digest for run in result.runs for digest in run.binaries.values()}
+    is_reported = bool(reported) and all(is_same_commit(result.subject.get("commit", ""), digest) for digest in reported)
+    return is_reported or not result.runs or (bool(subject.all_digests) and not subject.are_digests_inferred)
 
 
 def hold_to_requirement(build: Build, requirement: Requirement, examined: Examined) -> Classified:

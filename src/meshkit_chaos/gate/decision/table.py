@@ -119,7 +119,8 @@ def _explain_missing(case: Case, slot: Slot) -> Outcome:
     uncounted = [one for one in case.results if slot.contains(one)]
     for standing, code in _UNCOUNTED_CODES.items():
         if found := next((one for one in uncounted if one.standing == standing), None):
-            return Outcome(code=code, rule=1 if standing == "other-build" else 3, sentence=found.why, about=found)
+            rule = 1 if standing == "other-build" else 3
+            return Outcome(code=code, rule=rule, sentence=found.why, about=found, remedy=found.remedy)
     own = {one.result.invocation for one in case.results if one.standing != "carried"}
     if str(slot) or not (last := next((one for one in case.trail if one.invocation not in own), None)):
         where = f"it is defined in {slot.defined.file}, but " if slot.defined and slot.defined.commit and not str(slot) else ""

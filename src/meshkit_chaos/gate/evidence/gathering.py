@@ -27,6 +27,7 @@ from meshkit_chaos.history.timeline import commit_hash_of, compare_builds
 from meshkit_chaos.history.views.injection_windows import distinct_windows
 from meshkit_chaos.scenario.input_files import SCENARIOS
 from meshkit_chaos.scenario.owners import have_common_name
+from meshkit_chaos.verdict.tested_files import find_undeclared
 
 _MAX_EXERCISE_RESULTS: Final = 30
 """The number of results that are searched for a module's last test with a fault."""
@@ -188,5 +189,6 @@ def _load_earlier_results(
         failures = (*failures, *sources.load(structs.replace(query, verdicts=("fail",))))
     failed = [one for one in newest_first(failures) if one.at >= since and sources.is_earlier(one)]
     results = sources.load(query) if limit is None and any(distinct_windows(failed)) else ()
-    credited = (one for one in results if one.context.has_committed_system and not one.context.unconfirmed)
+    committed = (one for one in results if one.context.has_committed_system and not one.context.unconfirmed)
+    credited = (one for one in committed if not find_undeclared(one.context.prebuilt, sources.policy.third_party))
     return failed, list(filter(sources.is_earlier, credited))

@@ -99,7 +99,9 @@ def _with_project_defaults(policy: Policy, project: ProjectSettings) -> Policy:
     nightly = policy.nightly
     if nightly is not None and not nightly.cron:
         nightly = structs.replace(nightly, cron=project.schedule, timezone="UTC")
-    policy = structs.replace(policy, nightly=nightly, branches=policy.branches or project.branches)
+    policy = structs.replace(
+        policy, nightly=nightly, branches=policy.branches or project.branches, third_party=project.third_party
+    )
     return policy.with_environments(list_environments(project))
 
 

@@ -168,6 +168,8 @@ class Policy(Struct, frozen=True, kw_only=True):
     own_branch: str = ""
     folder: str = "."
     environments: ProjectEnvironments = ProjectEnvironments()
+    third_party: tuple[str, ...] = ()
+    """The project file's entries, which also apply to the results of earlier commits."""
 
     def known_failures_of(self, scenario: str) -> dict[str, str]:
         """Return the reason for each objective of a scenario that is known to fail."""

@@ -114,6 +114,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         tree=started.tree,
         system=summarise_system(started.system, record),
         unconfirmed=started.unconfirmed,
+        prebuilt=started.prebuilt.get(scenario, ()),
         checkout=started.checkout or started.scenario_checkouts.get(scenario, ""),
         edited=started.edited,
         edited_settings=started.edited_settings,

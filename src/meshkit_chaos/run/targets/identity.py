@@ -24,6 +24,7 @@ from meshkit_chaos.environments.templates import with_variables
 from meshkit_chaos.environments.tested_files.checkout import Checkout
 from meshkit_chaos.environments.tested_files.recording import FilesOfCommit
 from meshkit_chaos.run.builds.native import read_build_report
+from meshkit_chaos.run.targets.prebuilt import list_images
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo.json_codec import decode, encode
@@ -43,16 +44,23 @@ class DeploymentOrigin(Struct, frozen=True, kw_only=True):
     settings: str = ""
     built: str = ""
     """The commit that ``--built`` came from."""
+    images: dict[str, str] = {}
+    """The images that were not built, with the revisions that they reported."""
     changed_in_place: tuple[str, ...] = ()
     """The files that had other content during a run. A member that restarted then may still run that content."""
 
 
-def save_origin(folder: Path, description: EnvironmentDescription, built: Path | None) -> None:
+def save_origin(folder: Path, description: EnvironmentDescription, built: Path | None, variables: Mapping[str, str]) -> None:
     origin = DeploymentOrigin(built=read_build_report(built).commit if built is not None else "")
     if (checkout := Checkout.containing(Path(description.path))) and (head := checkout.resolve("HEAD")):
         files = FilesOfCommit(checkout, head, description, (), "")
         origin = structs.replace(
-            origin, root=str(checkout.root), commit=head, edited=files.find_edits(), settings=files.read_settings()
+            origin,
+            root=str(checkout.root),
+            commit=head,
+            edited=files.find_edits(),
+            settings=files.read_settings(),
+            images=list_images(with_variables(description, variables)),
         )
     write_durably(folder / _ORIGIN, encode(origin))
 

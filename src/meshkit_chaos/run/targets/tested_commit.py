@@ -9,18 +9,27 @@ from meshkit_chaos.base.logs import logger
 from meshkit_chaos.environments.binaries.installed import InstalledVersions
 from meshkit_chaos.environments.binaries.version_overrides import at_version
 from meshkit_chaos.environments.protocol import ChangesVersions
-from meshkit_chaos.environments.tested_files.checkout import Checkout
+from meshkit_chaos.environments.tested_files.checkout import Checkout, Retest
 from meshkit_chaos.environments.tested_files.declarations import matches, source_paths
 from meshkit_chaos.environments.tested_files.recording import FilesOfCommit
 from meshkit_chaos.plan.upgrades import has_upgrade
 from meshkit_chaos.run.builds.native import read_build_report
 from meshkit_chaos.run.targets.per_run import RunTarget
 from meshkit_chaos.run.targets.persistent import PersistentRunTarget
+from meshkit_chaos.run.targets.prebuilt import find_prebuilt, list_images, with_new_image
 from meshkit_chaos.scenario.environment.binaries import binaries_used_by
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.verdict.tested_files import FileList, TestedFiles, Unconfirmed, describe_mismatch, differing_paths
+from meshkit_chaos.verdict.tested_files import (
+    FileList,
+    TestedFiles,
+    Unconfirmed,
+    describe_mismatch,
+    describe_prebuilt,
+    differing_paths,
+    find_undeclared,
+)
 
 EditFinder = Callable[[], tuple[str, ...]]
 
@@ -33,7 +42,7 @@ def identify_tested_files(
     commit: str,
     built: Path | None,
     deployed: bool | None,
-    supplied: Sequence[str],
+    retest: Retest | None,
 ) -> tuple[TestedFiles, EditFinder]:
     """Return what a run tests, and a function that finds later edits. Warn if the gate will not credit a pass.
 
@@ -46,7 +55,9 @@ def identify_tested_files(
     checkouts = filter(None, map(Checkout.containing, (Path(environment.path), Path())))
     if (checkout := next((candidate for candidate in checkouts if candidate.resolve(commit)), None)) is None:
         return _warn(TestedFiles(unconfirmed=unconfirmed)), tuple
-    files = FilesOfCommit(checkout, checkout.resolve(commit), environment, scenarios, file, supplied=supplied)
+    files = FilesOfCommit(
+        checkout, checkout.resolve(commit), environment, scenarios, file, supplied=tuple(retest.files) if retest else ()
+    )
     test, edited_tests = _list_test(files, environment, scenarios, file)
     tested = TestedFiles(
         test=test,
@@ -66,10 +77,31 @@ def identify_tested_files(
         source, find_edits = read_build_report(built).commit if built else "", files.find_edited_system_files
     if _has_built_binaries(environment) and not (deployed and not source):
         tested = _with_build(tested, files, source)
-    others = {scenario.id: _find_other_checkout(files, environment, is_upgrade=has_upgrade(scenario)) for scenario in scenarios}
-    return _warn(
-        structs.replace(tested, scenario_checkouts={name: other for name, other in others.items() if other})
-    ), find_edits
+    # A pipeline builds the commit that it has checked out, and not the one that --build names.
+    is_checked_out = retest is None or retest.checkout.resolve("HEAD") == retest.commit
+    built_earlier = ("*",) if deployed else files.project.built_from_commit if is_checked_out else ()
+    tested = _with_origins(tested, files, target, scenarios, built_earlier)
+    return _warn(tested, third_party=files.project.third_party), find_edits
+
+
+def _with_origins(
+    tested: TestedFiles, files: FilesOfCommit, target: RunTarget, scenarios: Sequence[Scenario], built_earlier: Sequence[str]
+) -> TestedFiles:
+    """Add, for each scenario, the parts of the system that come from another commit, or from an unknown one."""
+    environment = target.description
+    checkouts, prebuilt = dict[str, str](), dict[str, tuple[str, ...]]()
+    by_version: dict[bool, list[str]] = {}
+    for scenario in scenarios:
+        by_version.setdefault(has_upgrade(scenario) and bool(environment.upgrade), []).append(scenario.id)
+    for is_upgrade, ids in by_version.items():
+        version = at_version(environment, "new") if is_upgrade else environment
+        images = target.origin.images if isinstance(target, PersistentRunTarget) else list_images(version)
+        found = find_prebuilt(files, version, with_new_image(images, environment) if is_upgrade else images)
+        if other := found.commit or _find_other_checkout(files, version):
+            checkouts |= dict.fromkeys(ids, other)
+        if (names := find_undeclared(found.names, built_earlier)) and not is_virtual(environment):
+            prebuilt |= dict.fromkeys(ids, names)
+    return structs.replace(tested, scenario_checkouts=checkouts, prebuilt=prebuilt)
 
 
 def _list_test(
@@ -130,9 +162,8 @@ def _with_build(tested: TestedFiles, files: FilesOfCommit, source: str) -> Teste
     return tested
 
 
-def _find_other_checkout(files: FilesOfCommit, environment: EnvironmentDescription, *, is_upgrade: bool) -> str:
+def _find_other_checkout(files: FilesOfCommit, version: EnvironmentDescription) -> str:
     """Return the commit of another checkout whose source the members run instead of the label's, or else ""."""
-    version = at_version(environment, "new") if is_upgrade and environment.upgrade else environment
     # A single member may run another version on purpose.
     shared = {
         name: binary for name, binary in version.binaries.items() if all(name in binaries_used_by(m) for m in version.members)
@@ -146,9 +177,11 @@ def _find_other_checkout(files: FilesOfCommit, environment: EnvironmentDescripti
     return ""
 
 
-def _warn(tested: TestedFiles) -> TestedFiles:
+def _warn(tested: TestedFiles, *, third_party: Sequence[str] = ()) -> TestedFiles:
     checkout = tested.checkout or next(iter(tested.scenario_checkouts.values()), "")
-    if mismatch := describe_mismatch(tested.edited, checkout, tested.unconfirmed, outdated=tested.outdated):
+    undeclared = find_undeclared(dict.fromkeys(name for names in tested.prebuilt.values() for name in names), third_party)
+    mismatch = describe_mismatch(tested.edited, checkout, tested.unconfirmed, outdated=tested.outdated)
+    if mismatch := mismatch or (describe_prebuilt(undeclared) if undeclared else None):
         logger.warning(
             f"warning: the gate will not count a pass for the labelled commit, because this run uses {mismatch.cause}; "
             f"{mismatch.hint}"

@@ -54,7 +54,7 @@ def deploy_persistent(
         )
         environment = load_driver(description).prepare_deployment(request)
         try:
-            save_origin(folder, description, built)
+            save_origin(folder, description, built, variables)
             members = asyncio.run(_deploy_or_tear_down(environment))
         except ChaosError, OSError:
             if not asyncio.run(_has_running_member(folder)):

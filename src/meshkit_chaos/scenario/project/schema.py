@@ -77,6 +77,17 @@ class ProjectText(StrictModel):
         as_list_field(ProjectSettings.stamps),
         examples=[["src/_version.py"]],
     )
+    third_party: list[Line] | None = optional_key(
+        "Images that a run does not build, and paths that git does not have, which do not come from this repository's source. "
+        "Globs are allowed, and an image needs no tag.",
+        as_list_field(ProjectSettings.third_party),
+        examples=[["postgres", ".venv"]],
+    )
+    built_from_commit: list[Line] | None = optional_key(
+        "Like `third_party`, for the images and paths that your pipeline builds from the checked-out commit before each run.",
+        as_list_field(ProjectSettings.built_from_commit),
+        examples=[["shop", "dist"]],
+    )
     deployed: bool | None = optional_key(
         "Set this if your pipeline deploys or builds the commit itself before `ci run`. It is the default of --deployed.",
         ProjectSettings.deployed,

@@ -69,6 +69,8 @@ class ProjectSettings(Struct, frozen=True, kw_only=True):
     inputs: tuple[str, ...] = ()
     test_inputs: tuple[str, ...] = ()
     stamps: tuple[str, ...] = ()
+    third_party: tuple[str, ...] = ()
+    built_from_commit: tuple[str, ...] = ()
     deployed: bool = False
     release_jobs: tuple[ReleaseJob, ...] | None = None
     """None if the key is missing. An empty tuple states that no job releases."""

@@ -33,6 +33,7 @@ from meshkit_chaos.environments.kinds.compose.faults.requirements import (
 from meshkit_chaos.environments.kinds.compose.firewall import explain_missing_firewall, remove_firewall
 from meshkit_chaos.environments.kinds.compose.members.versions import prepare_versions, warn_about_mounts
 from meshkit_chaos.environments.kinds.compose.project.commit_images import build_relocated_images, find_sources
+from meshkit_chaos.environments.kinds.compose.project.images import with_named_images
 from meshkit_chaos.environments.kinds.compose.project.runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.proxies import require_local_networks
 from meshkit_chaos.environments.kinds.compose.state import (
@@ -62,6 +63,9 @@ from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settin
 from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
+
+_REVISION: Final = "org.opencontainers.image.revision"
+"""The standard label for the commit that an image was built from."""
 
 
 def _run_preflight[T](coroutine: Coroutine[object, object, T]) -> T:
@@ -138,6 +142,17 @@ class ComposeDriver(Driver):
         async def find() -> ProjectSources:
             model = await ComposeProject(_dry_run_state(description, {}), dry_run=True).read_files()
             return find_sources(description, model)
+
+        return _run_preflight(find())
+
+    def find_prebuilt_images(self, description: EnvironmentDescription) -> dict[str, str]:
+        async def find() -> dict[str, str]:
+            async with aclosing(DockerEngine(await detect_engine())) as engine:
+                project = ComposeProject(_dry_run_state(description, engine.variables))
+                model = await project.read_files()
+                images = await project.pull_images(with_named_images(model, model["name"]), engine, print_progress)
+                facts = {image: await engine.get(f"/images/{image}/json") or {} for image in images}
+            return {image: (found.get("Config", {}).get("Labels") or {}).get(_REVISION, "") for image, found in facts.items()}
 
         return _run_preflight(find())
 

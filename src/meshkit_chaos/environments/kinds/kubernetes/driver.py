@@ -31,7 +31,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.resources import LEASES,
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import find_memory_risks
 from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_NAME, seconds_until_expiry
-from meshkit_chaos.environments.kinds.kubernetes.manifests import load_validated_manifests, read_manifests
+from meshkit_chaos.environments.kinds.kubernetes.manifests import list_images, load_validated_manifests, read_manifests
 from meshkit_chaos.environments.kinds.kubernetes.namespace import delete_namespace, recover_abandoned_namespaces
 from meshkit_chaos.environments.kinds.kubernetes.pods.logs import collect_pod_logs
 from meshkit_chaos.environments.kinds.kubernetes.pods.members import WorkloadPods
@@ -158,6 +158,11 @@ class KubernetesDriver(Driver):
             strategies = asyncio.run(_read_strategies(plans))
             notes += (f"{group.label} rolls out by {strategy}" for group, strategy in strategies.items())
         return DeploymentReview(notes=notes)
+
+    def find_prebuilt_images(self, description: EnvironmentDescription) -> dict[str, str]:
+        """Return every image in the manifests. The cluster does not show an image's labels."""
+        manifests = asyncio.run(read_manifests(resolve_settings(description)))
+        return dict.fromkeys(list_images([manifest.body for manifest in manifests]), "")
 
     def describe_ci_requirements(self, description: EnvironmentDescription) -> Iterator[str]:
         """Yield sentences that describe what a CI job needs to reach the Kubernetes cluster."""

@@ -54,6 +54,11 @@ def learn_objects(redactor: Redactor, objects: Sequence[KubeObject]) -> None:
             redactor.learn({"command": ["", *map(str, words)]})
 
 
+def list_images(objects: Sequence[KubeObject]) -> list[str]:
+    """Return the images that manifests name, also in custom resources."""
+    return [image for part in _mappings(list(objects)) if isinstance(image := part.get("image"), str)]
+
+
 def _mappings(value: object) -> Iterator[KubeObject]:
     if isinstance(value, dict):
         yield value

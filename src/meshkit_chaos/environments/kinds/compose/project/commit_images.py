@@ -28,6 +28,7 @@ def find_sources(description: EnvironmentDescription, model: ComposeModel) -> Pr
     built = _built_images(with_named_images(model, model["name"]))
     services = map_members_to_services(model, [member.name for member in description.members])
     default_env_file = (folder / settings.files[0]).with_name(".env")
+    volumes = (mount for service in model["services"].values() for mount in service.get("volumes") or ())
     return ProjectSources(
         contexts=[Path(path) for path in contexts if path.startswith("/")],
         dockerfiles=[Path(build["context"], build.get("dockerfile", "Dockerfile")) for build in builds],
@@ -37,6 +38,7 @@ def find_sources(description: EnvironmentDescription, model: ComposeModel) -> Pr
             default_env_file,
             *find_mounted_paths(model, model["services"]),
         ],
+        mounts=[Path(mount["source"]) for mount in volumes if mount.get("type") == "bind"],
         member_mounts=list(find_mounted_paths(model, services.values())),
     )
 

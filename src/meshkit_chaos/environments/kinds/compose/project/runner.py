@@ -137,13 +137,18 @@ class ComposeProject:
         if built:
             report(f"building {', '.join(sorted(built))}")
             await self.build(model)
-        for name, service in model["services"].items():
-            image, policy = service.get("image"), service.get("pull_policy")
-            if image is None or image in built or policy == "never":
-                continue
-            if policy == "always" or await engine.get(f"/images/{image}/json") is None:
+        await self.pull_images(model, engine, report)
+
+    async def pull_images(self, model: ComposeModel, engine: DockerEngine, report: Callable[[str], None]) -> list[str]:
+        """Pull the images that the project does not build, as their ``pull_policy`` says, and return their names."""
+        built = {service["image"] for service in model["services"].values() if "build" in service}
+        others = {name: service for name, service in model["services"].items() if service.get("image") not in (None, *built)}
+        for name, service in others.items():
+            image, policy = service["image"], service.get("pull_policy")
+            if policy == "always" or (policy != "never" and await engine.get(f"/images/{image}/json") is None):
                 report(f"pulling {image}")
                 await self._run_with_model(model, "pull", "--quiet", name, within_s=IMAGE_TIMEOUT_S)
+        return [service["image"] for service in others.values()]
 
     async def build(self, model: ComposeModel) -> None:
         await self._run_with_model(model | {"name": _BUILD_PROJECT}, "build", within_s=IMAGE_TIMEOUT_S)
