@@ -87,6 +87,16 @@ def directory_in_repository(folder: Path) -> str:
     return os.path.normpath(prefix) if inside == "true" else ""
 
 
+def find_origin_default(folder: Path) -> str:
+    """Return the default branch of the remote ``origin``, as in ``origin/main``, or "" if there is none.
+
+    Only a clone records that branch. In a repository that was pushed instead, the usual names stand in.
+    """
+    names = [f"refs/remotes/origin/{name}" for name in ("HEAD", "main", "master")]
+    rows = git_output(folder, "for-each-ref", "--format=%(refname) %(symref)", *names).splitlines()
+    return next((row.split()[-1].removeprefix("refs/remotes/") for row in rows if row.split()[0] in names), "")
+
+
 @contextmanager
 def cached_git_queries() -> Iterator[None]:
     """Make ``run_git`` run each distinct command once. The block must change neither a repository nor the working directory."""

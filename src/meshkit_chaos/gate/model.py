@@ -62,7 +62,7 @@ RULES: Final = {
     3: "each required scenario needs a fresh pass of this build in each required environment",
     4: "a missing or undecided result is not a pass",
     5: "a failure stays with its build",
-    6: "after a failure with `spread`, later builds need 11 passes in a row",
+    6: "after a failure with `spread`, the builds that contain its change need 11 passes in a row",
     9: "the policy has turned on this further check",
 }
 """The short form of each rule that can close the gate."""

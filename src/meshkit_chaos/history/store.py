@@ -20,6 +20,7 @@ from meshkit_chaos.history.files.inventory import StoredFiles, find_damage, stor
 from meshkit_chaos.history.files.logs import collect_logs, pack_logs
 from meshkit_chaos.history.files.marks import Mark, encode_mark, read_mark
 from meshkit_chaos.history.files.records import InvocationRecord, decode_record, encode_record, record_name
+from meshkit_chaos.history.importing.changes import store_change
 from meshkit_chaos.history.importing.damage import collect_results
 from meshkit_chaos.history.importing.evaluation import DocumentRenderer, EvaluatedBundle, evaluate_evidence, no_documents
 from meshkit_chaos.history.index import writes
@@ -80,6 +81,8 @@ class History(IndexReader):
         logs = collect_logs(out, evidence)
         if logs.files and added.status != "older":
             store_intact(self.store, dict([pack_logs(added.bundle, logs)]))
+        if imported := self.invocation(added.invocation):
+            store_change(self.store, imported[1], Path())
         return added
 
     def has_results(self, out: Path) -> bool:

@@ -4,6 +4,7 @@ Only the queries are replaced. The code that interprets their answers is the pro
 ``test_memory_repository.py`` checks that it leads to the same decisions as real git.
 """
 
+import difflib
 import hashlib
 import posixpath
 from dataclasses import dataclass, field
@@ -15,6 +16,8 @@ from msgspec import structs
 from meshkit_chaos.environments.tested_files.checkout import DELETED, Checkout
 from meshkit_chaos.gate.evidence.branches import Branches
 from meshkit_chaos.gate.evidence.scenarios import GitScenarios
+from meshkit_chaos.history.files.changes import Change
+from meshkit_chaos.history.importing.changes import parse_patch
 
 IGNORED = "docs/"
 """The directory that git ignores."""
@@ -65,6 +68,24 @@ class Graph:
 
     def merge_base(self, one, other):
         return next((commit for commit in self.line(one) if commit in self.line(other)), "")
+
+    def diff(self, old, new):
+        """Return the fingerprints of the edits between two commits."""
+        before, after, patch = self.files(old), self.files(new), b""
+        for path in sorted({path for path, _ in before.items() ^ after.items()}):
+            versions = ([line + b"\n" for line in files.get(path, b"").splitlines()] for files in (before, after))
+            patch += f"diff --git {path} {path}\n".encode() + b"".join(difflib.diff_bytes(difflib.unified_diff, *versions, n=2))
+        return parse_patch(patch)
+
+    def read_commit_diffs(self, _, commit, others, paths=()):
+        excluded = {name for other in others for name in self.line(other)}
+        diffs = {name: self.diff(self.commits[name].parent, name) for name in self.line(commit) if name not in excluded}
+        return {name: diff for name, diff in diffs.items() if not paths or diff.keys() & paths}
+
+    def read_change(self, root, commit, others):
+        steps = self.read_commit_diffs(root, commit, others)
+        base = self.line(commit)[len(steps)]
+        return Change(commit=commit, base=base, squashed=self.diff(base, commit), steps=tuple(steps.values()))
 
     def describe(self, subject):
         """Return the build under test with its hash and date."""

@@ -25,7 +25,7 @@ from meshkit_chaos.environments.tested_files.declarations import read_project
 from meshkit_chaos.environments.tested_files.recording import FilesOfCommit
 from meshkit_chaos.gate import retest
 from meshkit_chaos.gate.evaluation import evaluate_gate
-from meshkit_chaos.gate.evidence import baseline, sources
+from meshkit_chaos.gate.evidence import baseline, earlier_builds, sources
 from meshkit_chaos.gate.evidence.records import Records
 from meshkit_chaos.gate.output.data import decision_json
 from meshkit_chaos.gate.overrides.model import Overrides
@@ -71,6 +71,8 @@ class MemoryRepository:
         monkeypatch.setattr(Checkout, "containing", lambda path: self._checkout)
         monkeypatch.setattr(retest, "open_required_tests", self._open_required_tests)
         monkeypatch.setattr(baseline, "_read_commits", lambda root, _: ([], {}))
+        monkeypatch.setattr(earlier_builds, "read_change", self.graph.read_change)
+        monkeypatch.setattr(earlier_builds, "read_commit_diffs", self.graph.read_commit_diffs)
         monkeypatch.setattr(sources, "directory_in_repository", lambda folder: ".")
         monkeypatch.setattr(sources, "build_ancestry_check", lambda root: self.graph.is_ancestor)
         monkeypatch.setattr(sources, "with_git_details", lambda subject, root: self.graph.describe(subject))

@@ -49,11 +49,11 @@ class Case:
     has_failed: bool = False
     """Whether any build has failed the scenario."""
     earlier_failures: Sequence[Examined] = ()
-    """The recent failures of the builds that this one was made from, newest first."""
+    """The recent failures whose changes this build contains, newest first."""
     earlier_results: Sequence[Examined] = ()
-    """All recent results of those builds, if one of them failed with an injection window."""
-    descendants: Mapping[str, Collection[str]] = field(default_factory=dict)
-    """For each earlier failure's commit that git knows, the commits among ``earlier_results`` that contain it."""
+    """All recent results of the builds that this one was made from, if it may owe a series."""
+    successors: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """For the invocation of each earlier failure, those among ``earlier_results`` that contain its change, if that is known."""
     trail: Sequence[PastScenario] = ()
     """The newest results of any build, if this one has no valid result."""
     baseline: Sequence[PastScenario] = ()

@@ -61,7 +61,7 @@ class RecentFailures:
             since = start_of_counted_nights(case.requirement, case.build.now)
             of_build = (one for one in case.results if one.is_failure and one.result.at >= since)
             return sorted((*filter(self._is_of_branch, found), *of_build), key=lambda one: one.result.at, reverse=True)
-        return [one for one in found if any(distinct_windows([one.result])) and not self._is_within_limits(one)]
+        return [one for one in found if not self._is_within_limits(one)]
 
     @cached_property
     def series(self) -> tuple[Rerun, ...]:
@@ -156,13 +156,13 @@ class RecentFailures:
 
     def _results_since(self, failure: PastScenario, slot: Slot) -> list[Classified]:
         """Return the results of this build, and of the builds between it and the failing one, newest first."""
-        descendants = self._case.descendants.get(commit_hash_of(failure))
+        successors = self._case.successors.get(failure.invocation)
         by_digest = self._build.policy.match == "digest"
 
         def is_later(result: PastScenario) -> bool:
-            is_descendant = result.at > failure.at if descendants is None else commit_hash_of(result) in descendants
+            is_successor = result.at > failure.at if successors is None else result.invocation in successors
             has_label = result.subject.get("commit") == failure.subject.get("commit") and "commit" in result.subject
-            return is_descendant and not has_label and compare_builds(failure, result, by_digest=by_digest) == "different"
+            return is_successor and not has_label and compare_builds(failure, result, by_digest=by_digest) == "different"
 
         between = (one for one in self._earlier_results if is_later(one.result))
         own = (one for one in self._case.results if one.standing in ("counts", "weaker", "set-aside"))

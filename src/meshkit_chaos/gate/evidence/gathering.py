@@ -5,17 +5,15 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from msgspec import structs
-
 from meshkit_chaos.gate.decision.cases import Case
 from meshkit_chaos.gate.decision.evidence import Build, CommittedFiles, place_of
-from meshkit_chaos.gate.decision.recent_failures import DEFAULT_FAILURE_LIMIT, start_of_counted_nights
 from meshkit_chaos.gate.decision.uncleared_misses import with_repeated_windows
 from meshkit_chaos.gate.evidence.announcements import read_announcements
 from meshkit_chaos.gate.evidence.baseline import load_baseline
+from meshkit_chaos.gate.evidence.earlier_builds import with_earlier_builds
 from meshkit_chaos.gate.evidence.results import examine
 from meshkit_chaos.gate.evidence.scenarios import GitScenarios
-from meshkit_chaos.gate.evidence.sources import Sources, newest_first
+from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.evidence.trails import load_trail
 from meshkit_chaos.gate.overrides.model import is_glob
 from meshkit_chaos.gate.policy.model import Requirement
@@ -23,11 +21,9 @@ from meshkit_chaos.gate.policy.nightly import CLOCK_TOLERANCE, last_due_time
 from meshkit_chaos.gate.policy.required import DefinedScenario, Place
 from meshkit_chaos.gate.policy.selection import explicit_scenarios, select_scenarios
 from meshkit_chaos.history.model import PastScenario, ResultQuery
-from meshkit_chaos.history.timeline import commit_hash_of, compare_builds
-from meshkit_chaos.history.views.injection_windows import distinct_windows
+from meshkit_chaos.history.timeline import compare_builds
 from meshkit_chaos.scenario.input_files import SCENARIOS
 from meshkit_chaos.scenario.owners import have_common_name
-from meshkit_chaos.verdict.tested_files import find_undeclared
 
 _MAX_EXERCISE_RESULTS: Final = 30
 """The number of results that are searched for a module's last test with a fault."""
@@ -129,25 +125,18 @@ def _with_results(sources: Sources, case: Case, failures: Sequence[PastScenario]
     examined = partial(examine, sources, case.scenario, case.variants)
     tested = {(one.invocation, one.scenario) for one in own}
     others = (one for one in failures if (one.invocation, one.scenario) not in tested)
-    earlier_failures, earlier_results = _load_earlier_results(sources, case, failures)
-    commits, rules = set(map(commit_hash_of, earlier_results)), sources.policy.regression
     has_valid_result = any(one.counts and not sources.is_pruned(one) for one in candidates)
     case = replace(
         case,
         candidates=list(map(examined, candidates)),
         same_system=[examined(one) for one in others if _has_same_system(sources, one, own)],
         has_failed=bool(failures),
-        earlier_failures=list(map(examined, earlier_failures)),
-        earlier_results=list(map(examined, earlier_results)),
-        descendants={
-            failed: {commit for commit in commits if sources.is_ancestor(failed, commit)}
-            for failed in set(map(commit_hash_of, earlier_failures))
-            if sources.is_comparable_in_git(failed)
-        },
         trail=() if has_valid_result else load_trail(sources, case, Place()),
     )
-    is_compared = case.requirement.regression and own
-    return replace(case, baseline=load_baseline(sources, case, rules)) if rules and is_compared else case
+    case, rules = with_earlier_builds(sources, case, failures), sources.policy.regression
+    return (
+        replace(case, baseline=load_baseline(sources, case, rules)) if rules and case.requirement.regression and own else case
+    )
 
 
 def _find_recorded_definition(sources: Sources, scenario: str, own: Sequence[PastScenario]) -> list[DefinedScenario]:
@@ -177,18 +166,3 @@ def _has_same_system(sources: Sources, failure: PastScenario, own: Sequence[Past
         return True
     is_compared = context.system and any(one.context.system and place_of(one) == place_of(failure) for one in own)
     return not is_compared and sources.subject.has_binaries_of(failure)
-
-
-def _load_earlier_results(
-    sources: Sources, case: Case, failures: Sequence[PastScenario]
-) -> tuple[list[PastScenario], list[PastScenario]]:
-    """Return the earlier builds' failures in the nights that count, and all their results if rule 6 may need a series."""
-    limit, since = case.requirement.failures, start_of_counted_nights(case.requirement, sources.now)
-    query = ResultQuery(scenarios=case.ids, since=since, invalidated=True)
-    if limit and limit.nights > DEFAULT_FAILURE_LIMIT.nights:
-        failures = (*failures, *sources.load(structs.replace(query, verdicts=("fail",))))
-    failed = [one for one in newest_first(failures) if one.at >= since and sources.is_earlier(one)]
-    results = sources.load(query) if limit is None and any(distinct_windows(failed)) else ()
-    committed = (one for one in results if one.context.has_committed_system and not one.context.unconfirmed)
-    credited = (one for one in committed if not find_undeclared(one.context.prebuilt, sources.policy.third_party))
-    return failed, list(filter(sources.is_earlier, credited))

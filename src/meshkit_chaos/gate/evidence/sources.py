@@ -178,21 +178,16 @@ class Sources:
         """
         if self.subject.is_concerned_by(result):
             return False
-        commit = commit_hash_of(result)
-        if self.is_comparable_in_git(commit):
-            return self.is_ancestor(commit, self.subject.full_hash)
-        if result.at >= self._first_tested:
+        commit, build = commit_hash_of(result), self.subject.full_hash
+        if self.is_ancestor(commit, build):
+            return True
+        if (self.checkout and build and self.checkout.resolve(commit)) or result.at >= self._first_tested:
             return False
         own, branch = self.limits.branch, short_branch(result.subject.get("branch", ""))
-        if self.subject.full_hash and commit and not self.policy.protects(branch):
+        if build and commit and not self.policy.protects(branch):
             return True  # a deleted branch may have been merged
         is_release = self.policy.protects(own) and own not in self.policy.default_branches
         return branch == own or (not is_release and (branch in ("", *self.policy.default_branches)))
-
-    def is_comparable_in_git(self, commit: str) -> bool:
-        """Return whether git knows both a commit and the build. The list of ancestors answers for most commits at once."""
-        build = self.subject.full_hash
-        return bool(self.checkout and build and commit and (self.is_ancestor(commit, build) or self.checkout.resolve(commit)))
 
     @cached_property
     def _first_tested(self) -> int:

@@ -7,6 +7,7 @@ from meshkit_chaos.base.errors import ChaosError, HistoryProblem
 from meshkit_chaos.history.files import records
 from meshkit_chaos.history.files.announcements import announced_commit_key, verify_announcement_file
 from meshkit_chaos.history.files.bundles import invocation_of, is_bundle, is_continuation, unpack_bundle
+from meshkit_chaos.history.files.changes import changed_commit_key, decode_change
 from meshkit_chaos.history.files.decisions import decided_at, verify_decision_file
 from meshkit_chaos.history.files.deliveries import is_delivery, read_delivery
 from meshkit_chaos.history.files.logs import bundle_of_logs, unpack_logs
@@ -157,6 +158,8 @@ def _check_file(name: str, data: bytes) -> None:
         verify_decision_file(name, data)
     elif announced_commit_key(name):
         verify_announcement_file(name, data)
+    elif changed_commit_key(name):
+        decode_change(name, data)
     elif ENTRY_NAME.fullmatch(name):
         decode_project(data)
     elif name.startswith("sha256/") and blob_name(data) != name:

@@ -14,6 +14,7 @@ from meshkit_chaos.base.errors import ChaosError, HistoryProblem, PluginError
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.history.files.announcements import announced_commit_key
 from meshkit_chaos.history.files.bundles import commit_key, invocation_of, is_bundle, parse_bundle_name
+from meshkit_chaos.history.files.changes import changed_commit_key
 from meshkit_chaos.history.files.decisions import decided_at, used_override
 from meshkit_chaos.history.files.deliveries import is_delivery, select_deliveries
 from meshkit_chaos.history.files.inventory import StoredFiles, dropped_marker, find_damage, parse_lost_marker, store_intact
@@ -150,7 +151,8 @@ def _list_result_files(ours: StoredFiles, theirs: StoredFiles, bundles: Iterable
 
 
 def _is_shared(name: str) -> bool:
-    return is_mark(name) or any(parse(name) is not None for parse in (decided_at, announced_commit_key, parse_lost_marker))
+    parsers = (decided_at, announced_commit_key, changed_commit_key, parse_lost_marker)
+    return is_mark(name) or any(parse(name) is not None for parse in parsers)
 
 
 def _read_in_batches(
@@ -204,8 +206,10 @@ def pull(
     recorded = {one.bundle for one in records if one.invocation in selected}
     write_pull_status(history.store, PullStatus(is_partial=is_partial, failure=f"the pull from {remote.where} did not finish"))
     deliveries = select_deliveries(theirs.names, since=partial.since if partial else 0)
+    tested = {one.commit for one in records if one.invocation in selected}
+    changes = (name for name in theirs.names if changed_commit_key(name) in tested)
     importer.import_small_files(
-        {*deliveries, *(name for name in theirs.names if _is_needed(name, partial, commits))} - ours.names
+        {*deliveries, *changes, *(name for name in theirs.names if _is_needed(name, partial, commits))} - ours.names
     )
     unknown = (wanted - theirs.records.keys() - ours.records.keys()) | importer.import_records(recorded)
     if partial:
@@ -248,7 +252,7 @@ class _Importer:
         self.damage: list[Damage] = []
 
     def import_small_files(self, names: Iterable[str]) -> None:
-        """Import marks, announcements, decisions, logs and delivery records."""
+        """Import marks, announcements, changes, decisions, logs and delivery records."""
         deliveries: dict[str, bytes] = {}
         for name, data in self._download(names):
             if is_delivery(name):
