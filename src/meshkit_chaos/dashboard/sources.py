@@ -22,6 +22,7 @@ from meshkit_chaos.dashboard.downloads import Download
 from meshkit_chaos.dashboard.live_runs import RunInProgress
 from meshkit_chaos.dashboard.nights import NightColumn, build_night_columns
 from meshkit_chaos.dashboard.rendering import render_template
+from meshkit_chaos.gate.decision.voids import find_voided
 from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.log.audit import LogEntry, VerifiedLog, verify_log
@@ -87,7 +88,7 @@ class DashboardSettings(Struct, frozen=True, kw_only=True):
 
 
 def _decide_without_git(reader: HistoryReader, policy: Policy, subject: Subject, now: int, overrides: Overrides) -> Decision:
-    return evaluate_gate(Sources(reader, policy, subject, now=now), overrides)
+    return evaluate_gate(Sources(reader, policy, subject, now=now, voided=find_voided(overrides)), overrides)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

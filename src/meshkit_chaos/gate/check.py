@@ -17,10 +17,11 @@ from meshkit_chaos.base.redaction.credentials import without_password
 from meshkit_chaos.environments.binaries.directories import combine_digests, hash_content, list_build
 from meshkit_chaos.gate.backtest import pass_window
 from meshkit_chaos.gate.decision.evaluate import close_decision
+from meshkit_chaos.gate.decision.voids import find_voided
 from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.commits import differs_only_in, full_hash, with_full_hashes
 from meshkit_chaos.gate.evidence.damage import HistoryCheck
-from meshkit_chaos.gate.evidence.sources import open_sources
+from meshkit_chaos.gate.evidence.sources import Sources, open_sources
 from meshkit_chaos.gate.log.audit import GateLog, VerifiedLog, verify_log
 from meshkit_chaos.gate.log.stored import store_decision, stored_overrides
 from meshkit_chaos.gate.model import Decision
@@ -153,14 +154,14 @@ class Gate(Struct, frozen=True, kw_only=True):
         checked = check_signatures(file.entries, self.signers) if self.signers else ()
         overrides = self._with_override_history(file, policy, log, None if files.unlisted else history.store)
 
+        def open_for(build: Subject) -> Sources:
+            return open_sources(history, reader, policy, build, now=now, ref=self.policy_ref, voided=find_voided(overrides))
+
         def decide_for(build: Subject) -> Decision:
             """Decide on another build, for advice. Its bundles were not pulled, so they are not checked."""
-            return evaluate_gate(
-                open_sources(history, reader, policy, build, now=now, ref=self.policy_ref), overrides, checked=checked
-            )
+            return evaluate_gate(open_for(build), overrides, checked=checked)
 
-        sources = open_sources(history, reader, policy, subject, now=now, ref=self.policy_ref)
-        decision = evaluate_gate(sources, overrides, checked=checked)
+        decision = evaluate_gate(sources := open_for(subject), overrides, checked=checked)
         decision = files.apply(
             _with_releasable_commit(decision, subject, overrides, self.overrides or Path(OVERRIDES), decide_for), sources
         )

@@ -3,6 +3,8 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
+from msgspec import structs
+
 from meshkit_chaos.gate.decision.evaluate import build_decision, decide_cases, review_overrides
 from meshkit_chaos.gate.evidence.gathering import gather_evidence
 from meshkit_chaos.gate.evidence.sources import Sources
@@ -17,4 +19,4 @@ def evaluate_gate(sources: Sources, overrides: Overrides, *, checked: Iterable[S
     reviewed = review_overrides(build, overrides, checked)
     # Trails only serve the advice, so they are loaded after the outcomes are known.
     rulings = [replace(one, outcome=with_trail(sources, one.case, one.outcome)) for one in decide_cases(cases, reviewed)]
-    return build_decision(build, rulings, reviewed)
+    return build_decision(structs.replace(build, voided=frozenset(sources.voids_used)), rulings, reviewed)

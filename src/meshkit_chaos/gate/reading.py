@@ -79,32 +79,17 @@ def with_review_status(
     ``past`` holds the earlier contents of the overrides file that the gate log and the history recorded.
     """
     location = locate_commit(ref, overrides.commit, path, policy=policy)
+    overrides = with_renewal_counts(overrides, path, (overrides.commit,), past, policy.reviews)
+    overrides = structs.replace(overrides, branch=location.branch, instead="" if location.beneath else location.instead)
+    if location.beneath:
+        data = _read_file_at(path, location.beneath, option="--overrides-ref")[0]
+        reviewed = (data and parse_overrides(data, path=str(path)).value) or Overrides()
+        overrides = structs.replace(overrides, reviewed=frozenset(one.digest for one in reviewed.entries), voids=reviewed.voids)
     if not overrides.entries:
-        return structs.replace(
-            with_renewal_counts(overrides, path, (overrides.commit,), past, policy.reviews), branch=location.branch
-        )
-    reviewed_data = _read_file_at(path, location.beneath, option="--overrides-ref")[0] if location.beneath else None
-    reviewed = parse_overrides(reviewed_data, path=str(path)).value if reviewed_data is not None else None
-    return structs.replace(
-        with_renewal_counts(overrides, path, (overrides.commit,), past, policy.reviews),
-        revoked=_find_revocations_elsewhere(overrides, path, policy) | overrides.revoked,
-        partial_clone=may_miss_revocations(path.parent, policy),
-        branch=location.branch,
-        instead="" if location.beneath else location.instead,
-        reviewed=frozenset(entry.digest for entry in reviewed.entries)
-        if reviewed
-        else frozenset()
-        if location.beneath
-        else None,
-    )
-
-
-def _find_revocations_elsewhere(overrides: Overrides, path: Path, policy: Policy) -> dict[str, str]:
-    """Return the revocations of these overrides on any reviewed branch, by override id.
-
-    Such a revocation ends an override, whichever branch or older commit the override is read from.
-    """
-    return _find_revocations(overrides, path, versions_with_revocations(path, policy))
+        return overrides
+    # A revocation on any reviewed branch ends an override, whichever branch or older commit the override is read from.
+    revoked = _find_revocations(overrides, path, versions_with_revocations(path, policy)) | overrides.revoked
+    return structs.replace(overrides, revoked=revoked, partial_clone=may_miss_revocations(path.parent, policy))
 
 
 def find_reverted_revocations(overrides: Overrides, path: Path) -> dict[str, str]:

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from threading import Barrier
 
-from meshkit_chaos.gate.overrides.writer import append_overrides
+from meshkit_chaos.gate.overrides.writer import append_entries
 from meshkit_chaos.gate.policy.loader import load_overrides
 from tests.support.gate.override_drafts import make_entry
 
@@ -17,7 +17,7 @@ def test_concurrent_writers_lose_no_entry(tmp_path: Path) -> None:
 
     def write(number: int) -> None:
         together.wait()
-        append_overrides(file, make_entry(number))
+        append_entries(file, "overrides", make_entry(number))
 
     with ThreadPoolExecutor(WRITERS) as pool:
         list(pool.map(write, range(WRITERS)))

@@ -2,11 +2,12 @@
 
 from typing import Any
 
+from meshkit_chaos.gate.decision.voids import find_voided
 from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.records import Records
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.model import Decision
-from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.overrides.model import Overrides, Void
 from meshkit_chaos.gate.policy.loader import load_policy, parse_overrides
 from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.gate.policy.required import DefinedScenario, RequiredTests
@@ -42,6 +43,12 @@ def make_overrides(text: str, *, commit: str = "9999999", protected: bool = True
     value = loaded.value
     assert value is not None, loaded.problems
     return structs.replace(value, source="chaos-overrides.yaml", commit=commit, protected=protected)
+
+
+def make_voids(*runs: str, approver: str = "bo", **origin: Any) -> Overrides:
+    """Build an overrides file from a protected branch that voids these ids."""
+    voids = tuple(Void(run=run, reason="spoiled", author="ann", approver=approver) for run in runs)
+    return Overrides(voids=voids, **{"protected": True} | origin)
 
 
 def make_run(verdict: VerdictName, number: int = 1, **changes: Any) -> PastRun:
@@ -148,6 +155,7 @@ def make_decision(
     """
     ref, policy = "main" if defined else None, about or make_policy()
     subject = subject or (SUBJECT if policy.match == "digest" else Subject(pairs=SUBJECT.pairs))
-    sources = Sources(reader, policy, subject, now=NOW, records=records or Records(), policy_ref=ref)
+    file = file or Overrides()
+    sources = Sources(reader, policy, subject, now=NOW, records=records or Records(), policy_ref=ref, voided=find_voided(file))
     sources.required = RequiredTests(defined=defined)
-    return evaluate_gate(sources, file or Overrides())
+    return evaluate_gate(sources, file)

@@ -64,6 +64,8 @@ class MemoryRepository:
 
     def __init__(self, monkeypatch):
         self.graph, self.history, self.now, self.branch = Graph(), MemoryHistory(), NOW - HOUR, "main"
+        self.voided = set()
+        """The ids that approved entries void."""
         self.prebuilt = ()
         """The images and paths of unknown origin that the next runs record."""
         self._recorded, self._samples, self._overrides = {}, {}, []
@@ -163,6 +165,7 @@ class MemoryRepository:
             checkout=self._checkout,
             policy_ref=ref,
             store=self.store,
+            voided=self.voided,
         )
 
     def decide(self, commit="HEAD", *, trusted=True):

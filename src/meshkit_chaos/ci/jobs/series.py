@@ -17,15 +17,17 @@ from meshkit_chaos.base.logs import logger
 from meshkit_chaos.ci.jobs.trusted import TrustedJob
 from meshkit_chaos.environments.tested_files.checkout import Checkout
 from meshkit_chaos.gate.decision.recent_failures import REQUIRED_PASSES
+from meshkit_chaos.gate.decision.voids import find_voided
 from meshkit_chaos.gate.evidence.sources import open_sources
 from meshkit_chaos.gate.policy.required import Place
-from meshkit_chaos.gate.reading import read_policy
+from meshkit_chaos.gate.reading import read_overrides_at, read_policy
 from meshkit_chaos.gate.series import OpenSeries, find_open_series
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.run.campaign import DEFAULT_RETRIES
 from meshkit_chaos.run.request import Timing
 from meshkit_chaos.scenario.input_files import load_scenarios_alone, read_document
+from meshkit_chaos.scenario.project.lookup import existing_overrides
 from meshkit_chaos.scenario.project.settings import is_file_name
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import encode_pretty
@@ -48,9 +50,11 @@ def write_series(job: TrustedJob) -> None:
     if not job.pull(commit=commit):
         return
     policy = read_policy(job.project.policy_file, job.ref)
+    voided = find_voided(read_overrides_at(existing_overrides(job.project), job.ref))
     subject = Subject(pairs={"commit": commit} | ({"branch": branch} if branch else {}))
     with open_history(job.history, artifacts=job.artifacts) as history:
-        series = find_open_series(open_sources(history, history, policy, subject, now=SystemClock().wall_ns(), ref=job.ref))
+        now = SystemClock().wall_ns()
+        series = find_open_series(open_sources(history, history, policy, subject, now=now, ref=job.ref, voided=voided))
     longest: dict[tuple[str, Place], int] = {}
     for pending in series:  # several requirements may ask for a series, and the longest comes first
         longest.setdefault((pending.scenario, pending.place), pending.runs)

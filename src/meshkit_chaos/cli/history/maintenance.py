@@ -1,15 +1,17 @@
 """The ``history prune``, ``rebuild``, ``repair``, ``verify`` and ``invalidate`` commands, which maintain a history."""
 
 import getpass
+from pathlib import Path
 
 import click
 
-from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.base.errors import ChaosError, HistoryProblem, UsageError
 from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.cli.history.options import add_history_options
-from meshkit_chaos.cli.options import FORMAT, format_json, is_given, parse_duration_option
+from meshkit_chaos.cli.options import FORMAT, format_json, from_project, is_given, parse_duration_option
 from meshkit_chaos.gate.check import find_shared_history
+from meshkit_chaos.gate.overrides.writer import append_entries
 from meshkit_chaos.history.maintenance.repair import repair_history
 from meshkit_chaos.history.maintenance.retention import (
     OldBundle,
@@ -20,6 +22,7 @@ from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.history.operations import prune_results
 from meshkit_chaos.report.files import render_reports
 from meshkit_chaos.report.history import align_columns, format_utc_minute
+from meshkit_chaos.scenario.input_files import OVERRIDES
 from meshkit_chaos.scenario.project.lookup import current_project
 
 
@@ -181,23 +184,63 @@ def _format_prune_row(old: OldBundle) -> tuple[str, str, str, str]:
 @add_history_options
 @click.option("--reason", required=True, help="Why the run is invalid. The reason is shown wherever the run appears.")
 @click.option("--by", help="The name to record as the person who made this change.  [default: the current user]")
+@click.option(
+    "--approver", help="The second person who confirms that the run was spoiled. This voids it in the overrides file."
+)
+@click.option(
+    "--overrides",
+    type=click.Path(path_type=Path),
+    default=Path(OVERRIDES),
+    callback=from_project(lambda project: project.overrides_file),
+    show_default=True,
+    help="The overrides file that --approver appends to.",
+)
 @click.option("--undo", is_flag=True, help="Remove the invalid mark, so that the gate uses the run again.")
 @FORMAT
 def invalidate_command(
-    run: str, history: str, artifacts: str | None, reason: str, by: str | None, undo: bool, form: str
+    *,
+    run: str,
+    history: str,
+    artifacts: str | None,
+    reason: str,
+    by: str | None,
+    approver: str | None,
+    overrides: Path,
+    undo: bool,
+    form: str,
 ) -> int:
-    """Mark RUN as invalid, so that the release gate neither counts it as a pass nor compares other runs with it. Nothing is
-    deleted.
+    """Mark RUN as invalid, so that trends leave it out and the release gate does not count it as a pass. Nothing is deleted.
+    `history push` and `history pull` copy the mark to other histories.
 
-    Marking a failed run as invalid does not open the gate. That needs an override, which a second person approves.
-    `history push` and `history pull` copy the invalid status to other histories.
+    The mark never helps a build through the gate. With --approver, the command also voids the run in the overrides file. Once
+    that is merged, the run counts for no build. RUN can then also be an invocation or an announcement that the gate names.
     """
-    with open_history(history, artifacts=artifacts) as opened:
-        mark = opened.mark(run, counts=undo, reason=reason, by=by or _get_user_name())
+    by, mark = by or _get_user_name(), ""
+    if approver is not None:
+        if undo:
+            raise UsageError(
+                "--undo takes no --approver", hint=f"to let a voided run count again, delete its entry in {overrides}"
+            )
+        append_entries(overrides, "voided", {"run": run, "reason": reason, "author": by, "approver": approver})
+    try:
+        with open_history(history, artifacts=artifacts) as opened:
+            mark = opened.mark(run, counts=undo, reason=reason, by=by).mark
+    except ChaosError as error:
+        if approver is None:
+            raise
+        logger.info(f"only the overrides file was changed, because no run could be marked: {error.message}")
     if form == "json":
-        click.echo(format_json({"mark": mark.mark, "run": run, "counts": mark.counts, "reason": mark.reason, "by": mark.by}))
+        click.echo(format_json({"mark": mark, "run": run, "counts": undo, "reason": reason.strip(), "by": by}))
     else:
-        click.echo(f"{run} {'counts again' if undo else 'no longer counts'}: {mark.reason} ({mark.by})")
+        click.echo(
+            f"{run} {'counts again' if undo else 'is voided' if approver else 'is marked invalid'}: {reason.strip()} ({by})"
+        )
+    if approver:
+        logger.info(
+            f"{overrides}: the entry takes effect on the protected branch, so commit it and have it reviewed and merged"
+        )
+    elif not undo:
+        logger.info("this does not help a build through the gate; to void a spoiled run, add --approver with a second person")
     return 0
 
 

@@ -11,7 +11,7 @@ from meshkit_chaos.cli.options import from_project, parse_duration_option
 from meshkit_chaos.cli.release.gate_options import LOG, parse_pinned_subject
 from meshkit_chaos.gate.overrides.draft import AcceptedResult, OverrideDraft, add_override, split_objectives
 from meshkit_chaos.gate.overrides.writer import (
-    append_revocation,
+    append_entries,
     read_overrides_file,
 )
 from meshkit_chaos.scenario.input_files import OVERRIDES
@@ -150,7 +150,7 @@ def revoke_command(name: str, reason: str, by: str, overrides: Path) -> int:
             f"{overrides} contains no override {name!r}",
             hint=f"available: {known}; to revoke an override of another branch, check out that branch first",
         )
-    append_revocation(overrides, {"id": name, "by": by, "reason": reason})
+    append_entries(overrides, "revoked", {"id": name, "by": by, "reason": reason})
     logger.info(
         f"{overrides}: revoked {name}; the revocation takes effect on the protected branch, so commit it and have it merged"
     )

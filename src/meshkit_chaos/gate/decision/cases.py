@@ -80,6 +80,13 @@ class Case:
         """The results that can open the gate."""
         return tuple(one for one in self.results if one.standing == "counts")
 
+    @cached_property
+    def with_invalidated(self) -> tuple[Classified, ...]:
+        """``own``, and the passes that were invalidated. That needs no approval, so it must not hide what they show."""
+        return tuple(
+            one for one in self.results if one.standing == "counts" or (one.standing == "set-aside" and not one.result.counts)
+        )
+
     def within(self, slot: Slot) -> list[Classified]:
         """Return the results that can open the gate in one slot."""
         return [one for one in self.own if slot.contains(one)]
@@ -122,7 +129,7 @@ def _date(result: PastScenario, announcements: Sequence[Announcement]) -> int:
 
 def _list_slots(case: Case) -> Iterator[Slot]:
     """Yield the slots of each definition. If the policy names the scenario by its id, a pass of any definition is enough."""
-    variants, results = case.variants, case.results
+    variants = case.variants
     is_own_file = len(variants) > 1 and case.scenario not in explicit_scenarios(case.requirement)
     for defined in variants if is_own_file else (next(iter(variants), None),):
         any_place = Slot(Place(), defined, is_own_file)
@@ -130,9 +137,9 @@ def _list_slots(case: Case) -> Iterator[Slot]:
             yield from (Slot(place, defined, is_own_file) for place in places)
             continue
         # A lucky run somewhere else must not replace what a nightly run left undecided.
-        nightly = (one for one in results if one.standing == "counts" and one.result.subject.get("trigger") == "nightly")
+        nightly = (one for one in case.with_invalidated if one.result.subject.get("trigger") == "nightly")
         paths = dict.fromkeys(one.place.path for one in nightly if any_place.contains(one))
-        has_others = any(one.standing == "counts" and one.place.path not in paths for one in results)
+        has_others = any(one.place.path not in paths for one in case.own)
         yield any_place
         yield from (Slot(Place(path=path), defined, is_own_file) for path in paths if has_others or len(paths) > 1)
 

@@ -29,7 +29,7 @@ Standing = Literal["counts", "weaker", "unproven", "set-aside", "carried", "dism
 """What a result is worth. Only ``counts`` can open the gate, and a failure blocks unless its standing is in ``_HARMLESS``.
 
 ``weaker``: its test was less strict than required. ``unproven``: it is not known to have tested the build as it is.
-``set-aside``: it was invalidated or pruned. ``carried``: it is a failure of the same system under another name.
+``set-aside``: it is an invalidated pass, or pruned. ``carried``: it is a failure of the same system under another name.
 ``dismissed``: it is a failure of something that is not required of the build.
 """
 _HARMLESS: Final[tuple[Standing, ...]] = ("dismissed", "other-class", "other-build")
@@ -65,15 +65,16 @@ def classify(build: Build, requirement: Requirement, examined: Examined) -> Clas
     if not subject.tested_by(stored):
         is_own_failure = found.is_failure and subject.is_named_by_failure(stored)
         found = _with(found, "unproven" if is_own_failure else "other-build", *_explain_other_build(subject, stored))
-    elif not stored.counts or examined.is_pruned:
-        reason = next((run.invalidated for run in stored.runs if run.invalidated), "")
-        found = _with(found, "set-aside", f"marked invalid without an approval ({reason})" if reason else "since pruned")
+    elif examined.is_pruned:
+        found = _with(found, "set-aside", "since pruned")
     elif doubt := _find_doubt(subject, examined):
         found = _with(found, "unproven", doubt.cause, "" if found.is_failure else doubt.hint)
     elif not _is_identified(subject, stored) and (names := find_undeclared(stored.context.prebuilt, build.policy.third_party)):
         cause, declaration = describe_prebuilt(names)
         remedy = f"{declaration}; merge that change, and test the new commit if the gate asks for it"
         found = replace(_with(found, "unproven", f"it ran with {cause}"), remedy=remedy)
+    elif not stored.counts and found.standing == "counts" and found.result.verdict == "pass":
+        found = _with(found, "set-aside", f"marked invalid ({next(run.invalidated for run in stored.runs if run.invalidated)})")
     if not found.is_failure:
         return found
     if is_failed_experiment(build, found, examined):

@@ -17,6 +17,7 @@ from meshkit_chaos.gate.decision.notes import find_scenarios_with_known_failures
 from meshkit_chaos.gate.decision.policy_checks import check_policy, check_selection, policy_item
 from meshkit_chaos.gate.decision.recent_failures import RecentFailures
 from meshkit_chaos.gate.decision.table import decide_case
+from meshkit_chaos.gate.decision.voids import note_voids
 from meshkit_chaos.gate.decision.waivers import Waivers, find_waivers, report_use
 from meshkit_chaos.gate.model import (
     BLOCKED,
@@ -117,7 +118,7 @@ def build_decision(build: Build, rulings: Sequence[Ruling], overrides: ReviewedO
         ),
         overrides_source=_describe_source(file),
         untested=tuple(dict.fromkeys(one.scenario for one in never_failed)),
-        notes=tuple(dict.fromkeys(note_decision(cases, items, build))),
+        notes=tuple(dict.fromkeys((*note_decision(cases, items, build), *note_voids(file, build.voided)))),
         limits=str(build.limits) if build.policy_ref and build.git else "",
         branch="" if is_default else branch,
         default_branch=branch if is_default else "",

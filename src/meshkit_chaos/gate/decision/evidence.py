@@ -79,6 +79,8 @@ class Build(Struct, frozen=True, kw_only=True):
     other_ids: Mapping[str, tuple[str, ...]] = {}
     candidates: tuple[PastScenario, ...] = ()
     """The results that have the build's commit label, its content or some of its digests, newest first."""
+    voided: frozenset[str] = frozenset()
+    """The ids of the voided runs that were left out of the evidence."""
     untracked_files: frozenset[str] = frozenset()
     """The scenario files that ran in shards, and that git never had."""
     announcements: tuple[Announcement, ...] = ()

@@ -62,7 +62,7 @@ def with_only_objectives(result: PastScenario, names: Collection[str]) -> PastSc
     if not kept or kept == result.objectives:
         return result
     runs = tuple(_with_objectives(run, tuple(one for one in run.objectives if one.name in kept)) for run in result.runs)
-    verdict = _combine(kept.values())
+    verdict = combine_verdicts(kept.values())
     others = ", ".join(name for name, one in result.objectives.items() if name not in kept and one != "pass")
     sentence = f"{', '.join(kept)}: the result is {verdict}; not required: {others}" if others else result.sentence
     return structs.replace(result, objectives=kept, runs=runs, verdict=verdict, sentence=sentence)
@@ -157,8 +157,8 @@ def _with_objectives(run: PastRun, objectives: tuple[PastObjective, ...]) -> Pas
     verdicts = [one.verdict for one in objectives if not one.informational]
     if objectives == run.objectives or not verdicts:
         return run
-    return structs.replace(run, objectives=objectives, verdict=_combine(verdicts))
+    return structs.replace(run, objectives=objectives, verdict=combine_verdicts(verdicts))
 
 
-def _combine(verdicts: Collection[VerdictName]) -> VerdictName:
+def combine_verdicts(verdicts: Collection[VerdictName]) -> VerdictName:
     return "fail" if "fail" in verdicts else worst_verdict(verdicts)

@@ -6,6 +6,7 @@ from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.formatting import format_count, format_list, format_share
 from meshkit_chaos.gate.decision.cases import Case, Outcome
 from meshkit_chaos.gate.decision.evidence import Build
+from meshkit_chaos.gate.decision.voids import format_void_command
 from meshkit_chaos.gate.model import PASSING_CODES, Item
 from meshkit_chaos.gate.policy.model import KnownFailure
 from meshkit_chaos.gate.policy.selection import is_simulated_result
@@ -27,6 +28,10 @@ def note_case(case: Case, outcome: Outcome) -> Iterator[str]:
             yield "if the build is too old for this scenario, release it from a release branch, which keeps its own scenarios"
         if outcome.rule == 4 and sum(one.result.verdict == about.result.verdict for one in case.own) > 1:
             yield "it was undecided more than once, so another run may not help; `run` prints a hint on what to change"
+        if about.is_failure and (failed := [run.run for run in about.result.runs if run.verdict == "fail"]):
+            yield f"if something outside the system spoiled the run, two people can void it: {format_void_command(failed[0])}"
+    if any(not one.result.counts and one.result.verdict != "pass" for one in case.results):
+        yield "an invalidated run that did not pass still counts, because no approved entry in the overrides file voids it"
     if aside := [one for one in case.results if one.standing in ("set-aside", "dismissed") and not one.is_failure]:
         reasons = "; ".join(dict.fromkeys(one.why for one in aside))
         yield f"ignored {format_count(len(aside), 'result')} of this build: {reasons}"

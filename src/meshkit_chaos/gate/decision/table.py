@@ -20,6 +20,7 @@ from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun, Slot
 from meshkit_chaos.gate.decision.classification import Classified
 from meshkit_chaos.gate.decision.limits import completed_cleanly, is_borderline
 from meshkit_chaos.gate.decision.recent_failures import REQUIRED_PASSES, RecentFailures
+from meshkit_chaos.gate.decision.voids import format_void_command
 from meshkit_chaos.gate.decision.waivers import Waivers
 from meshkit_chaos.gate.model import ItemCode
 from meshkit_chaos.gate.policy.nightly import CLOCK_TOLERANCE
@@ -75,7 +76,7 @@ def _check_failures(case: Case, waivers: Waivers, lacking: Sequence[Outcome]) ->
     reruns = [rerun for one in unmeasured for rerun in one.reruns]
     complete = [one.result.at for one in case.own if one.result.verdict in ("pass", "fail") and _is_complete(one.result)]
     interrupted = (one for one in blocking if not _is_complete(one.result) and one.result.at >= max(complete, default=0))
-    reruns += [Rerun(Slot(one.place, one.defined)) for one in interrupted if one.result.counts][: not reruns]
+    reruns += [Rerun(Slot(one.place, one.defined)) for one in interrupted][: not reruns]
     names = dict.fromkeys(name for one in blocking for name in waivers.unaccepted(one.result, "fail"))
     return Outcome(
         code="failed", rule=5, sentence=sentence, verdict="fail", about=first, reruns=tuple(reruns), acceptable=tuple(names)
@@ -97,7 +98,7 @@ def _check_slot(case: Case, slot: Slot, waivers: Waivers, *, may_be_stale: bool)
     elif not own:
         found = _explain_missing(case, slot)
     else:
-        found = _check_clock(case, own[0]) or _check_misses(case, slot, waivers) or _check_announced(case, slot)
+        found = _check_clock(case, slot) or _check_misses(case, slot, waivers) or _check_announced(case, slot)
         found = found or _check_newest(own[0], waivers)
         found = found or _check_age_and_count(case, slot, waivers, needed, may_be_stale=may_be_stale)
     if found is None:
@@ -132,8 +133,9 @@ def _explain_missing(case: Case, slot: Slot) -> Outcome:
     )
 
 
-def _check_clock(case: Case, newest: Classified) -> Outcome | None:
+def _check_clock(case: Case, slot: Slot) -> Outcome | None:
     """A result from the future would stay the newest one, however often the scenario runs."""
+    newest = next(filter(slot.contains, case.with_invalidated))
     if (result := newest.result).at <= case.build.now + CLOCK_TOLERANCE.ns:
         return None
     return Outcome(
@@ -141,8 +143,8 @@ def _check_clock(case: Case, newest: Classified) -> Outcome | None:
         rule=3,
         sentence=f"its result is dated {format_utc_minute(result.at)}, which is in the future",
         about=newest,
-        remedy="correct the clock here or on the machine that ran it; then run it again, and invalidate this result",
-        commands=tuple(f"meshkit-chaos history invalidate {run.run} --reason 'the clock was ahead'" for run in result.runs),
+        remedy="correct the clock here or on the machine that ran it; then run it again, void this result, and merge that",
+        commands=(format_void_command(result.invocation),),
     )
 
 
@@ -225,7 +227,7 @@ def _check_age_and_count(case: Case, slot: Slot, waivers: Waivers, needed: int, 
     if not fresh:
         sentence = f"its newest result is from {format_utc_minute(newest.at)}; at most {limit} ago is allowed"
         return Outcome(code="stale", rule=3, sentence=sentence, verdict=newest.verdict, about=own[0])
-    counting = (one for one in fresh if not waivers.unaccepted(one, *_NOT_PASSED))
+    counting = (one for one in fresh if one.counts and not waivers.unaccepted(one, *_NOT_PASSED))
     if (passed := sum(waivers.accepts_run(run) for one in counting for run in one.runs)) >= needed:
         return None
     sentence = f"{format_count(passed, 'run')} passed{' or were accepted' * bool(waivers.accepting)}; {needed} are required"

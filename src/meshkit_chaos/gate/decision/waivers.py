@@ -103,7 +103,7 @@ def _find_misses(case: Case) -> Iterable[UnclearedMiss]:
         if one.standing in _OF_THE_BUILD:
             groups.setdefault((one.place, one.defined and one.defined.file), []).append(one)
     for group in groups.values():
-        weaker = {one.result.invocation for one in group if one.standing != "counts"}
+        weaker = {one.result.invocation for one in group if one.standing != "counts" or not one.result.counts}
         yield from find_uncleared_misses([one.result for one in group], weaker)
 
 

@@ -25,7 +25,7 @@ def load_baseline(sources: Sources, case: Case, rules: Regression) -> list[PastS
     """Load the results that may serve as the baseline, newest release first."""
     baseline = rules.baseline
     before = min(filter(None, (baseline.until, sources.now - baseline.lag.ns)))
-    query = ResultQuery(scenarios=case.ids, subject=baseline.subject, verdicts=_WITH_RUNS, before=before)
+    query = ResultQuery(scenarios=case.ids, subject=baseline.subject, verdicts=_WITH_RUNS, before=before, invalidated=True)
     queries = [structs.replace(query, newest=MAX_BASELINE_RESULTS)]
     clusters = dict.fromkeys(slot.place.cluster for slot in case.slots if slot.place.cluster)
     queries += (restrict_to_cluster(name, structs.replace(query, newest=MAX_CLUSTER_BASELINE_RESULTS)) for name in clusters)

@@ -7,6 +7,7 @@ from msgspec import structs
 
 from meshkit_chaos.base.errors import ChaosError
 from meshkit_chaos.gate.decision.evaluate import close_decision
+from meshkit_chaos.gate.decision.voids import format_void_command
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.model import Decision
 from meshkit_chaos.history.files.decisions import decision_names, used_override
@@ -67,10 +68,10 @@ class HistoryCheck:
         for damage in status.damage:
             if not damage.commit or sources.has_commit_key(damage.commit):
                 yield f"the history is damaged: {damage.why}", _REPAIR
-        for lost in (one for one in files.lost.values() if one.outcome != PASSED):
+        for lost in (one for one in files.lost.values() if one.outcome != PASSED and not sources.is_voided(one.invocation)):
             if (not subject.commit or sources.has_commit_key(lost.commit)) and self._index.bundle_of(lost.invocation) is None:
                 sentence = f"the invocation {lost.invocation} did not pass, and its results are lost"
-                yield sentence, "import its results again, or test and release another commit"
+                yield sentence, f"import its results again, or void it: {format_void_command(lost.invocation)}"
         own = {one.invocation for one in sources.candidates if subject.is_concerned_by(one)}
         bundles = [name for name in map(self._index.bundle_of, sorted(own)) if name in files.known]
         options = " ".join(f"--commit {commit}" for commit in sources.commits)

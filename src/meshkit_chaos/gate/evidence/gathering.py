@@ -125,7 +125,7 @@ def _with_results(sources: Sources, case: Case, failures: Sequence[PastScenario]
     examined = partial(examine, sources, case.scenario, case.variants)
     tested = {(one.invocation, one.scenario) for one in own}
     others = (one for one in failures if (one.invocation, one.scenario) not in tested)
-    has_valid_result = any(one.counts and not sources.is_pruned(one) for one in candidates)
+    has_valid_result = any(not sources.is_pruned(one) for one in candidates)
     case = replace(
         case,
         candidates=list(map(examined, candidates)),

@@ -1,6 +1,6 @@
 """The reader of the history and the repository, from which the evidence about one build is gathered."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import Final
@@ -12,6 +12,7 @@ from meshkit_chaos.base.logs import logger
 from meshkit_chaos.environments.tested_files.checkout import Checkout
 from meshkit_chaos.environments.tested_files.content import read_content
 from meshkit_chaos.gate.decision.evidence import LOOKBACK
+from meshkit_chaos.gate.decision.voids import without_voided
 from meshkit_chaos.gate.evidence.branches import Branches
 from meshkit_chaos.gate.evidence.commits import build_ancestry_check, commit_date, full_hash, with_git_details
 from meshkit_chaos.gate.evidence.records import RecordedBranch, Records, open_records
@@ -41,7 +42,8 @@ class Sources:
     """The history and the repository, as seen for one build. Paths in its results start at the repository's root.
 
     With ``policy_ref``, that ref is trusted. Without it, the build's own commit and the protected branch's newest runs stand
-    in. Without a ``checkout``, only the history is read. Without the history's ``store``, no run is announced.
+    in. Without a ``checkout``, only the history is read. Without the history's ``store``, no run is announced. The runs
+    whose ids are in ``voided`` are left out.
     """
 
     def __init__(
@@ -55,14 +57,16 @@ class Sources:
         checkout: Checkout | None = None,
         policy_ref: str | None = None,
         store: Store | None = None,
+        voided: Collection[str] = (),
     ) -> None:
         self.reader, self.policy, self.now, self.records = reader, policy, now, records
         self.checkout, self.policy_ref, self.store = checkout, policy_ref, store
+        self._voided, self.voids_used = voided, set[str]()
         self._loaded: dict[str, tuple[PastScenario, ...]] = {}
         self.directory = directory_in_repository(Path()) if checkout else ""
         self.is_ancestor = build_ancestry_check(checkout.root) if checkout else lambda _commit, _other: False
         self._since = now - max(LOOKBACK.ns, 0, *(one.fresh.ns for one in policy.requirements))
-        self._pruned = self._from_root(reader.pruned_failures())
+        self._pruned = self._without_voided(self._from_root(reader.pruned_failures()))
         subject = with_git_details(subject, checkout.root) if checkout else subject
         named = self._load_named_results(subject)
         if not subject.commit and (commit := self._infer_commit(subject, named)):
@@ -152,7 +156,17 @@ class Sources:
         """Return a scenario's ids. An id that another required scenario has now belongs to that scenario."""
         return scenario, *(name for name in self.other_ids.get(scenario, ()) if not self.required.variants(name))
 
+    def is_voided(self, name: str) -> bool:
+        """Return whether two people have voided an id, and remember that for the decision's notes."""
+        if is_voided := name in self._voided:
+            self.voids_used.add(name)
+        return is_voided
+
     def load(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        """Query the project's results, without the voided runs."""
+        return self._without_voided(self.load_stored(query))
+
+    def load_stored(self, query: ResultQuery) -> tuple[PastScenario, ...]:
         """Query the project's results. Recent answers are kept, because a decision, its bounds and its advice share them."""
         if (key := repr(query)) not in self._loaded:
             if len(self._loaded) >= _KEPT_ANSWERS:
@@ -216,6 +230,11 @@ class Sources:
         placed = ((one, structs.replace(one.context, directory=one.context.directory or self.directory)) for one in results)
         return tuple(structs.replace(one, context=context.seen_from(".")) for one, context in placed)
 
+    def _without_voided(self, results: Sequence[PastScenario]) -> tuple[PastScenario, ...]:
+        ids = (name for result in results for name in (result.invocation, *(run.run for run in result.runs)))
+        voided = set(filter(self.is_voided, ids)) if self._voided else ()
+        return tuple(filter(None, (without_voided(result, voided) for result in results)) if voided else results)
+
     def _of_project(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
         return tuple(one for one in results if not (self.git and self.git.is_foreign(one)))
 
@@ -228,7 +247,8 @@ class Sources:
                 ResultQuery(since=self._since, newest=MAX_DIGEST_RESULTS * self.policy.cluster_count, invalidated=True),
                 ResultQuery(verdicts=("fail",), invalidated=True),
             ]
-        found = (*self._from_root(one for query in queries for one in self.reader.results(query)), *self._pruned)
+        stored = self._from_root(one for query in queries for one in self.reader.results(query))
+        found = (*self._without_voided(stored), *self._pruned)
         digests = set(subject.all_digests)
         return newest_first(
             one
@@ -245,7 +265,7 @@ class Sources:
         # An invocation's results share their content, so only the first one of each is examined.
         firsts = {invocation.announced[0] for invocation in self.reader.invocations(since=self._since) if invocation.announced}
         query = ResultQuery(since=self._since, invalidated=True)
-        samples = self.load(structs.replace(query, scenarios=tuple(sorted(firsts)))) if firsts else ()
+        samples = self.load_stored(structs.replace(query, scenarios=tuple(sorted(firsts)))) if firsts else ()
         commits = {one.subject["commit"] for one in samples if not self.subject.is_label_of(one) and self.has_content_of(one)}
         found = (self.load(structs.replace(query, subject={"commit": commit})) for commit in commits)
         return [result for results in found for result in results if self.has_content_of(result)]
@@ -272,7 +292,14 @@ class Sources:
 
 
 def open_sources(
-    history: History, reader: HistoryReader, policy: Policy, subject: Subject, *, now: int, ref: str | None
+    history: History,
+    reader: HistoryReader,
+    policy: Policy,
+    subject: Subject,
+    *,
+    now: int,
+    ref: str | None,
+    voided: Collection[str] = (),
 ) -> Sources:
     """Return the sources in a history, read through ``reader``, and in the repository that has the policy's ``ref``."""
     checkout = Checkout.containing(Path(policy.folder) if ref else Path())
@@ -282,7 +309,9 @@ def open_sources(
             "name each required scenario in the policy"
         )
     records = open_records(history, history.store)
-    return Sources(reader, policy, subject, now=now, records=records, checkout=checkout, policy_ref=ref, store=history.store)
+    return Sources(
+        reader, policy, subject, now=now, records=records, checkout=checkout, policy_ref=ref, store=history.store, voided=voided
+    )
 
 
 def newest_first(results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:

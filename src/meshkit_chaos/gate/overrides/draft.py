@@ -9,7 +9,7 @@ from typing import Any, Final
 from meshkit_chaos.base.clock import SystemClock, format_iso
 from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.gate.overrides.model import Override
-from meshkit_chaos.gate.overrides.writer import append_overrides, log_override, require_second_approver
+from meshkit_chaos.gate.overrides.writer import append_entries, log_override, require_second_approver
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import encode
 
@@ -80,7 +80,8 @@ def add_override(file: Path, draft: OverrideDraft, log: Path | None) -> tuple[Ov
     given = _without_none(entry)
     numbered = [given | {"objective": name, "id": f"{given['id']}-{number}"} for number, name in enumerate(draft.objectives, 1)]
     entries = numbered if len(numbered) > 1 else [given]
-    written = append_overrides(file, *entries, check=lambda overrides: require_second_approver(overrides, file, log))
+    content = append_entries(file, "overrides", *entries, check=lambda overrides: require_second_approver(overrides, file, log))
+    written = content.entries[-len(entries) :]
     for override in written:
         log_override(override, log, now)
     return written

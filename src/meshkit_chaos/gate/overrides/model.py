@@ -85,6 +85,15 @@ class Override(Struct, frozen=True, kw_only=True):
         return hashlib.sha256(self.statement()).hexdigest()
 
 
+class Void(Struct, frozen=True, kw_only=True):
+    """The statement of two people that a run was spoiled. ``run`` is the id of a run, an invocation or an announcement."""
+
+    run: str
+    reason: str
+    author: str
+    approver: str
+
+
 class OverrideRecord(Struct, frozen=True, kw_only=True):
     """A summary of an override that is or once was in the file, used to count renewals.
 
@@ -112,6 +121,7 @@ class Overrides(Struct, frozen=True, kw_only=True):
     """
 
     entries: tuple[Override, ...] = ()
+    voids: tuple[Void, ...] = ()
     source: str = ""
     commit: str = ""
     protected: bool = False

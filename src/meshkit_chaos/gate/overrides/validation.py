@@ -143,7 +143,7 @@ def check_results_accepted(
     if entry.accept.failing_nights:
         return OverrideRejection("beyond", f"it accepts {entry.accept}, but not the results of this build's own runs")
     for run, _ in bad:
-        if not (completed_cleanly(run) or run.invalidated or run.run in repeated):
+        if not (completed_cleanly(run) or run.run in repeated):
             return OverrideRejection("not-run", f"run {run.run} has no pass or fail verdict that an override could accept")
     failing = {cluster_of(outcome) for outcome in results if outcome.objectives.get(entry.objective) == "fail"}
     if (cluster := entry.subject.get("cluster")) and failing - {cluster, ""}:

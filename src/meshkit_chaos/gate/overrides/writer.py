@@ -1,4 +1,4 @@
-"""Add overrides and revocations to the overrides file.
+"""Add overrides, revocations and voided runs to the overrides file.
 
 Writers wait for each other, so that no entry is lost, and each entry is on disk before its writer continues. An entry that
 would make the file invalid is rejected. If an entry cannot be inserted, the file stays unchanged and the error shows the text
@@ -9,7 +9,7 @@ import fcntl
 import json
 import os
 import shutil
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -32,26 +32,13 @@ lazy from meshkit_chaos.scenario.yaml.insertion import append_under_key
 lazy from meshkit_chaos.scenario.yaml.parser import parse_yaml
 
 
-def append_overrides(
-    file: Path, *entries: dict[str, Any], check: Callable[[Overrides], None] | None = None
-) -> tuple[Override, ...]:
-    """Append entries to the overrides file if it stays valid, and return them as parsed.
-
-    ``check`` is called with the resulting overrides after each entry, and can raise an error to prevent the write. Raises
-    DocumentError and UsageError.
-    """
-    return _append_entries(file, entries, "overrides", check).entries[-len(entries) :]
-
-
-def append_revocation(file: Path, entry: dict[str, Any]) -> None:
-    """Append an entry that revokes an override to the overrides file. Raises DocumentError and UsageError."""
-    _append_entries(file, [entry], "revoked")
-
-
-def _append_entries(
-    file: Path, entries: Sequence[dict[str, Any]], key: str, check: Callable[[Overrides], None] | None = None
+def append_entries(
+    file: Path, key: str, *entries: dict[str, Any], check: Callable[[Overrides], None] | None = None
 ) -> Overrides:
-    """Append entries to the list ``key`` of the overrides file under a lock, and return the resulting overrides."""
+    """Append entries to the list ``key`` of the overrides file if the file stays valid, and return its new content.
+
+    ``check`` is called after each entry, and can raise an error to prevent the write. Raises DocumentError and UsageError.
+    """
     try:
         with _lock_directory(file.parent) as folder:
             text = _read_text_strictly(file) if file.exists() else "version: 1\noverrides: []\n"
@@ -90,8 +77,8 @@ def _insert_entry(file: Path, original: str, entry: dict[str, Any], key: str) ->
     if existing.value is None:
         raise build_document_error(existing.errors, {str(file): original.encode()})
     try:
-        if key == "revoked" and key not in _top_level_keys(original):
-            original = f"{original.rstrip()}\nrevoked: []\n"
+        if key not in _top_level_keys(original):
+            original = f"{original.rstrip()}\n{key}: []\n"
         text = append_under_key(original, key, _format_list_item(entry))
     except ValueError as error:
         hint = f"nothing was written; add this to `{key}` by hand:\n{_format_list_item(entry)}"

@@ -19,6 +19,7 @@ from meshkit_chaos.gate.overrides.model import (
     Override,
     Overrides,
     Proof,
+    Void,
     has_second_approver,
     is_glob,
     is_same_person,
@@ -262,6 +263,8 @@ def load_overrides(data: bytes, *, path: str, now: int | None = None) -> LoadRes
     at = Location(findings, ()).child("overrides")
     for number, entry in enumerate(read.value.entries):
         _lint_override(entry, now, at=at.child(number))
+    for number, void in enumerate(read.value.voids):
+        _lint_approver(void, at=Location(findings, ()).child("voided", number))
     return make_load_result(read.value, (*read.problems, *findings.problems))
 
 
@@ -280,7 +283,8 @@ def parse_overrides(data: bytes, *, path: str) -> LoadResult[Overrides]:
     _lint_duplicate_ids([one.id for one in text.overrides], at=Location(findings, ()).child("overrides"))
     revoked = {one.id: f"{one.by}: {one.reason}" for one in text.revoked or ()}
     _lint_revoked([*revoked], [one.id for one in text.overrides], at=Location(findings, ()).child("revoked"))
-    value = Overrides(entries=tuple(map(_build_override, text.overrides)), source=path, revoked=revoked)
+    voids = tuple(Void(**void.model_dump()) for void in text.voided or ())
+    value = Overrides(entries=tuple(map(_build_override, text.overrides)), voids=voids, source=path, revoked=revoked)
     return make_load_result(with_renewals(value), merge_with_yaml_problems(composed, (*problems, *findings.problems)))
 
 
@@ -336,10 +340,7 @@ def _lint_override(entry: Override, now: int | None, *, at: Location) -> None:
         )
     if entry.expires - entry.created > MAX_OVERRIDE_DURATION.ns:
         at.child("expires").report("MC311", f"`expires` is more than {MAX_OVERRIDE_DURATION} after `created`")
-    if is_same_person(entry.author, entry.approver):
-        at.child("approver").report(
-            "MC312", f"{entry.approver!r} is also the author", hint="another person must approve the override"
-        )
+    _lint_approver(entry, at=at)
     if entry.renewal >= SECOND_APPROVER_FROM and not has_second_approver(entry):
         at.report(
             "MC314",
@@ -349,3 +350,8 @@ def _lint_override(entry: Override, now: int | None, *, at: Location) -> None:
         )
     if now is not None and entry.expires <= now:
         at.child("expires").report("MC313", f"the override {entry.id} has expired")
+
+
+def _lint_approver(entry: Override | Void, *, at: Location) -> None:
+    if is_same_person(entry.author, entry.approver):
+        at.child("approver").report("MC312", f"{entry.approver!r} is also the author", hint="another person must approve it")

@@ -373,6 +373,18 @@ class RevokedText(StrictModel):
     reason: Line = required_key("Why.", examples=["9 s lose writes, see MESH-130"])
 
 
+class VoidedText(StrictModel):
+    """A run that something outside the system spoiled. It counts for no build, and starts no series of passes."""
+
+    run: Annotated[str, Field(pattern="^[0-9A-HJKMNP-TV-Z]{26}$")] = required_key(
+        "The id of the run, of a whole invocation, or of an announcement whose results are lost.",
+        examples=["01KDVDNA00DECB4G9W1MCZ50J3"],
+    )
+    reason: Line = required_key("What spoiled the run.", examples=["another job held the port"])
+    author: Line = required_key("The person who voids the run.", examples=["ann"])
+    approver: Line = required_key("The person who approves that. This must not be the author.", examples=["bo"])
+
+
 class OverridesText(StrictModel):
     """Exceptions from the gate, reviewed like code and read from the protected branch. Entries are added, not removed."""
 
@@ -381,3 +393,4 @@ class OverridesText(StrictModel):
         "The overrides. Each one lets one build be released although it missed one objective."
     )
     revoked: list[RevokedText] | None = optional_key("Overrides that were revoked before they expired.")
+    voided: list[VoidedText] | None = optional_key("Runs that were spoiled, and count for no build.")

@@ -1,6 +1,6 @@
 """The policy's ``regression`` check: a scenario that met its limits must be no worse than in earlier releases (rule 9)."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from msgspec import structs
@@ -10,8 +10,9 @@ from meshkit_chaos.base.formatting import format_list
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun, Slot
 from meshkit_chaos.gate.decision.evidence import place_of
 from meshkit_chaos.gate.decision.limits import is_borderline, is_measured
+from meshkit_chaos.gate.decision.voids import format_void_command
 from meshkit_chaos.gate.decision.waivers import Waivers
-from meshkit_chaos.gate.model import Comparison
+from meshkit_chaos.gate.model import PASSING_CODES, Comparison
 from meshkit_chaos.gate.overrides.model import Override
 from meshkit_chaos.gate.overrides.validation import longest_compared_time
 from meshkit_chaos.gate.policy.model import Regression
@@ -23,24 +24,40 @@ from meshkit_chaos.slo import Duration
 
 
 def check_regression(case: Case, waivers: Waivers, passed: Outcome) -> Outcome:
-    """Return the outcome of a case that passed, after the comparison with earlier releases if the requirement has one."""
-    rules, own = case.build.policy.regression, [one.result for one in case.own if one.result.runs]
-    if not case.requirement.regression or rules is None or not own:
+    """Return the outcome of a case that passed, after the comparison with earlier releases if the requirement has one.
+
+    An invalidation needs no approval, so the build must pass both without the invalidated passes and with them.
+    """
+    rules, every = case.build.policy.regression, [one.result for one in case.with_invalidated if one.result.runs]
+    if not case.requirement.regression or rules is None or not case.own or not every:
         return passed
-    unmeasured = (one for one in own if not is_borderline(one))
+    unmeasured = (one for one in every if not is_borderline(one))
     if undecided := [one for one in unmeasured if waivers.unaccepted(one, "inconclusive", "invalid", "not-run")]:
         sentence = f"its result of {format_utc_minute(undecided[0].at)} neither passed nor failed, and a comparison uses all"
-        return _ask_to_invalidate(Outcome(code="inconclusive", rule=9, sentence=sentence, about=passed.about), undecided)
-    earlier = case.baseline
+        return _ask_to_void(Outcome(code="inconclusive", rule=9, sentence=sentence, about=passed.about), undecided)
+    outcome = _compare(case, waivers, passed, rules, every, case.baseline)
+    if outcome.code not in PASSING_CODES or all(result.counts for result in (*every, *case.baseline)):
+        return outcome
+    own, earlier = [one.result for one in case.own if one.result.runs], [result for result in case.baseline if result.counts]
+    return _compare(case, waivers, passed, rules, own, earlier) if own else outcome
+
+
+def _compare(
+    case: Case,
+    waivers: Waivers,
+    passed: Outcome,
+    rules: Regression,
+    own: Sequence[PastScenario],
+    earlier: Sequence[PastScenario],
+) -> Outcome:
     key = rules.baseline.releases_by
     own_release = case.build.subject.pairs.get(key) or next((one.subject[key] for one in own if key in one.subject), None)
     if any(one.name == own_release for one in group_releases(earlier, rules.baseline)):  # it must not displace an earlier one
         rules = structs.replace(rules, baseline=structs.replace(rules.baseline, releases=rules.baseline.releases + 1))
-    compared = (*own, *_find_invalidated_misses(case))
-    places = {one.invocation: place_of(one, case.own[0].defined) for one in (*compared, *earlier)}
+    places = {one.invocation: place_of(one, case.own[0].defined) for one in (*own, *earlier)}
     listed = (slot.place for slot in case.slots if slot.place.cluster or slot.place in case.build.required.places)
     ran_in = {place: frozenset(name for name, one in places.items() if place.contains(one)) for place in listed}
-    build = ComparedBuild(own=compared, places=ran_in, accepted=frozenset(waivers.accepting))
+    build = ComparedBuild(own=own, places=ran_in, accepted=frozenset(waivers.accepting))
     found = {name: compare_objective(build, name, earlier, rules) for name in own[0].objectives}
     outcome = _apply_comparisons(passed, waivers, own, tuple(one for detail in found.values() for one in detail.comparisons))
     if outcome.code == "regression":
@@ -51,13 +68,6 @@ def check_regression(case: Case, waivers: Waivers, passed: Outcome) -> Outcome:
         note = f"compared only together with the others, because each has too few runs: {format_list(pooled)}"
         outcome = replace(outcome, notes=(*outcome.notes, note))
     return outcome
-
-
-def _find_invalidated_misses(case: Case) -> Iterator[PastScenario]:
-    """Yield the failed and borderline runs of results that were set aside. That needs no approval, so it must not hide them."""
-    for result in (one.result for one in case.results if one.standing == "set-aside"):
-        if runs := tuple(run for run in result.runs if run.verdict != "pass" and is_measured(run)):
-            yield structs.replace(result, runs=runs)
 
 
 def _check_window(case: Case, earlier: Sequence[PastScenario], rules: Regression) -> Outcome | None:
@@ -82,7 +92,7 @@ def _apply_comparisons(
         names = tuple(dict.fromkeys(one.objective for one in worse))
         outcome = replace(passed, code="regression", rule=9, sentence=sentence, comparisons=comparisons, acceptable=names)
         incomplete = [one for one in own if not all(map(is_measured, one.runs))]
-        return _ask_to_invalidate(replace(outcome, acceptable=()), incomplete) if incomplete else outcome
+        return _ask_to_void(replace(outcome, acceptable=()), incomplete) if incomplete else outcome
     used = tuple({entry.id: entry for _, entry in accepting if entry and entry not in passed.overrides}.values())
     if not used:
         return replace(passed, comparisons=comparisons)
@@ -100,11 +110,10 @@ def _find_accepting_override(waivers: Waivers, comparison: Comparison) -> Overri
     return next((one for one in entries if waivers.refused[one.id].code == "unused"), None)
 
 
-def _ask_to_invalidate(outcome: Outcome, results: Sequence[PastScenario]) -> Outcome:
-    """Marking its least conclusive run sets a whole result aside."""
-    runs = (min(one.runs, key=is_measured) for one in results)
-    commands = tuple(f"meshkit-chaos history invalidate {run.run} --reason …" for run in runs)
-    return replace(outcome, remedy="mark the runs that neither passed nor failed as invalid", commands=commands)
+def _ask_to_void(outcome: Outcome, results: Sequence[PastScenario]) -> Outcome:
+    runs = (run.run for one in results for run in [run for run in one.runs if not is_measured(run)] or one.runs)
+    remedy = "void the runs that neither passed nor failed, and merge the overrides file"
+    return replace(outcome, remedy=remedy, commands=tuple(map(format_void_command, runs)))
 
 
 def _apply_shortfalls(passed: Outcome, case: Case, rules: Regression, found: Mapping[str, ComparedObjective]) -> Outcome:
@@ -120,7 +129,7 @@ def _apply_shortfalls(passed: Outcome, case: Case, rules: Regression, found: Map
             "merge `until_baseline: absolute-only` into the policy's `regression`, until an earlier release has enough runs"
         )
         return replace(outcome, remedy=f"{remedy} that are older than the baseline's `lag` ({rules.baseline.lag})")
-    own = {one.result.invocation: one for one in case.own}
+    own = {one.result.invocation: one for one in case.with_invalidated}
     newest = ((own[one.results[0].invocation], one.runs) for one in shortfalls)
     return replace(
         outcome, reruns=tuple(Rerun(Slot(one.place, one.defined), runs, one.result.runs[0].spread or 0) for one, runs in newest)
