@@ -68,7 +68,8 @@ def _lint_invariants(policy: Policy, defined: Sequence[DefinedScenario], *, at: 
         blocking = [each for each in selecting if each.mode == "blocking"]
         if not selecting or any(not each.objectives for each in blocking):
             continue
-        covered = {*policy.known_failures_of(scenario.id), *(name for each in blocking for name in each.objectives)}
+        covered = {known.objective for known in policy.known_failures_of(scenario.id)}
+        covered.update(name for each in blocking for name in each.objectives)
         invariants = (each for each in scenario.objectives if each.type.invariant or each.on_workload)
         if names := [each.id for each in invariants if not each.informational and each.id not in covered]:
             at.child(policy.requirements.index(selecting[0])).report(

@@ -135,9 +135,9 @@ _DAY: Final = Duration.parse("1d")
 def pass_window(policy: Policy) -> Duration | None:
     """Return the value of ``history pull --passes-since`` for a policy, or None if the policy needs the whole history.
 
-    A comparison with earlier releases needs the whole history, because a baseline can have any age.
+    A baseline can have any age, and so can the pass that ends a known failure.
     """
-    if any(requirement.regression for requirement in policy.requirements):
+    if any(one.regression for one in policy.requirements) or not all(one.is_intermittent for one in policy.known_failures):
         return None
     periods = [
         *(requirement.fresh.ns for requirement in policy.requirements),

@@ -41,7 +41,8 @@ def read_known_failures() -> dict[str, tuple[str, ...]]:
 
 def _list_known_failures(policy: Policy) -> dict[str, tuple[str, ...]]:
     """Return the objectives that are expected to fail, by scenario."""
-    return {known.scenario: tuple(policy.known_failures_of(known.scenario)) for known in policy.known_failures}
+    scenarios = (known.scenario for known in policy.known_failures)
+    return {name: tuple(known.objective for known in policy.known_failures_of(name)) for name in scenarios}
 
 
 def open_required_tests(build: str, *, policy_ref: str | None, branch: str = "") -> tuple[GitScenarios, Policy]:

@@ -48,7 +48,7 @@ class RunDetails(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     ``checks``: the worst verdict of the checks that lower every objective's verdict, with its sentence in ``cause`` unless it
     is a pass. It is ``fail`` only in results that were stored before failed checks had ids of their own. ``missed``: the
     objectives and causes that failed by their own measurement. ``excused``: the objectives whose miss was excused. ``busy``:
-    the machine was busy during the run.
+    the machine was busy during the run. ``anomalies``: by objective, the number that its consistency check found, if any.
     """
 
     checks: VerdictName = "pass"
@@ -56,6 +56,7 @@ class RunDetails(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     missed: tuple[str, ...] = ()
     excused: tuple[str, ...] = ()
     busy: bool = False
+    anomalies: dict[str, int] = {}
 
 
 class PastRun(Struct, frozen=True, kw_only=True):

@@ -5,9 +5,10 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from meshkit_chaos.gate.policy.loader import load_policy
 from meshkit_chaos.history.model import PastObjective, PastScenario, RunDetails
 from meshkit_chaos.verdict.model import VerdictName, worst_verdict
-from tests.support.gate.gate_builders import make_decision, make_history, make_policy, make_result, make_run
+from tests.support.gate.gate_builders import SECOND, make_decision, make_history, make_policy, make_result, make_run
 from tests.support.gate.git_repository import LEADER_POLICY
 
 KNOWN = "known_failures:\n  - {scenario: leader-killed, objective: converge-one-leader, reason: the lease lasts 8 s}\n"
@@ -56,3 +57,75 @@ def test_an_undecided_objective_that_is_not_required_does_not_block() -> None:
     """It is treated no worse than a failure of that objective."""
     policy = LEADER_POLICY.replace("]}", "], objectives: [always-one-at-most]}")
     assert exit_code(policy, staged("inconclusive")) == exit_code(policy, staged("fail")) == 0
+
+
+def bounded(bounds: str) -> str:
+    return LEADER_POLICY + KNOWN.replace("}", f", intermittent: {bounds}}}")
+
+
+def with_anomalies(result: PastScenario, count: int) -> PastScenario:
+    details = RunDetails(anomalies={"converge-one-leader": count} if count else {})
+    return structs.replace(result, runs=(structs.replace(result.runs[0], details=details),))
+
+
+@pytest.mark.parametrize(
+    ("earlier", "expected"),
+    [
+        (staged("pass", hours=900, commit="0ld"), 1),
+        (staged("pass", "fail", hours=900, commit="0ld"), 1),
+        (staged("inconclusive", hours=26, commit="0ld"), 0),
+        (staged("pass", hours=26), 0),
+        (staged("pass", hours=1, commit="1a7e"), 0),
+        (staged("pass", hours=26, subject={"commit": "0ld", "branch": "feature"}), 0),
+    ],
+    ids=["long ago", "beside a failure", "undecided", "this build", "later build", "other branch"],
+)
+def test_an_entry_lapses_after_a_pass_of_an_earlier_build(earlier: PastScenario, expected: int) -> None:
+    """An intermittent entry never does."""
+    decision = make_decision(make_history(earlier, staged("fail")), make_policy(LEADER_POLICY + KNOWN))
+    assert (decision.exit_code, any("no longer applies" in note for note in decision.notes)) == (expected, bool(expected))
+    assert exit_code(bounded("{within: 9s}"), earlier, staged("fail")) == 0
+
+
+def test_failures_from_before_the_fix_stay_known() -> None:
+    """They are no failing nights of the builds after the fix, but a new failure is one."""
+    policy = f"{LEADER_POLICY}{KNOWN}failures: {{at_most: 0, nights: 5}}\n"
+    before, fix = staged("fail", hours=74, commit="0ld"), staged("pass", hours=50, commit="f1x")
+    assert exit_code(policy, before, fix, staged("pass")) == 0
+    assert exit_code(policy, fix, staged("fail", hours=26, commit="bad"), staged("pass")) == 1
+
+
+@pytest.mark.parametrize(
+    ("bounds", "anomalies", "expected"),
+    [
+        ("{within: 8s}", 0, 0),
+        ("{within: 7900ms}", 0, 1),
+        ("{anomalies: 2}", 2, 0),
+        ("{anomalies: 2}", 3, 1),
+        ("{anomalies: 2}", 0, 1),
+        ("{within: 9s, anomalies: 2}", 3, 1),
+        ("{within: 7s, anomalies: 2}", 1, 1),
+    ],
+)
+def test_an_intermittent_failure_must_be_within_every_bound(bounds: str, anomalies: int, expected: int) -> None:
+    """The run took 7.8 to 8 s. A failure that has no count of anomalies is not within such a bound."""
+    assert exit_code(bounded(bounds), with_anomalies(staged("fail"), anomalies)) == expected
+
+
+def test_a_failure_without_a_time_is_not_within_a_time() -> None:
+    """The system never recovered."""
+    run = structs.replace(make_run("fail", time=(9 * SECOND, None)), details=RunDetails())
+    assert exit_code(bounded("{within: 1h}"), make_result("fail", runs=(run,))) == 1
+
+
+@pytest.mark.parametrize(("hours", "expected"), [((26,), 0), ((26, 27), 0), ((26, 50), 1), ((26, 290), 0)])
+def test_failing_nights_include_the_builds_own(hours: tuple[int, ...], expected: int) -> None:
+    """Two failures of one night count once, and only the last ten nights count."""
+    earlier = (staged("fail", hours=ago, commit=f"0ld{ago}") for ago in hours)
+    assert exit_code(bounded("{failing_nights: 2}"), *earlier, staged("fail")) == expected
+
+
+@pytest.mark.parametrize("bounds", ["{}", "true", "{failing_nights: 10}", "{anomalies: 0}"])
+def test_an_intermittent_entry_needs_a_bound(bounds: str) -> None:
+    """Ten failing nights of ten would be none."""
+    assert load_policy(bounded(bounds).encode(), path="chaos-gate.yaml").value is None

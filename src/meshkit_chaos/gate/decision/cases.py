@@ -8,7 +8,7 @@ from meshkit_chaos.gate.decision.classification import Classified, carry, classi
 from meshkit_chaos.gate.decision.evidence import Announcement, Build, Examined, UsualRun
 from meshkit_chaos.gate.model import Comparison, ItemCode, Sighting
 from meshkit_chaos.gate.overrides.model import Override
-from meshkit_chaos.gate.policy.model import Requirement
+from meshkit_chaos.gate.policy.model import KnownFailure, Requirement
 from meshkit_chaos.gate.policy.nightly import CLOCK_TOLERANCE
 from meshkit_chaos.gate.policy.required import DefinedScenario, Place
 from meshkit_chaos.gate.policy.selection import explicit_scenarios
@@ -32,6 +32,14 @@ class Slot:
         return self.place.contains(found.place) and (not self.is_own_file or found.defined == self.defined)
 
 
+@dataclass(frozen=True)
+class Lapse:
+    """Why a known failure no longer applies, to the build and to the other results after ``since``."""
+
+    why: str
+    since: int = 0
+
+
 @dataclass(frozen=True, kw_only=True)
 class Case:
     """The evidence about one scenario of one requirement. ``variants`` are its required definitions, and ``ids`` its ids."""
@@ -43,6 +51,7 @@ class Case:
     variants: Sequence[DefinedScenario] = ()
     needs_pass: bool = True
     """A scenario that the build failed keeps blocking after it was deleted or relabelled, but it needs no pass."""
+    lapses: Mapping[KnownFailure, Lapse] = field(default_factory=dict)
     candidates: Sequence[Examined] = ()
     same_system: Sequence[Examined] = ()
     """The failures of the same system under other names."""
@@ -86,6 +95,12 @@ class Case:
         return tuple(
             one for one in self.results if one.standing == "counts" or (one.standing == "set-aside" and not one.result.counts)
         )
+
+    def known_failures_for(self, result: PastScenario) -> tuple[KnownFailure, ...]:
+        """Return the known failures that apply to a result. A failure from before the fix stays known, and starts no series."""
+        is_own = self.build.subject.is_concerned_by(result)
+        lapsed = {entry for entry, lapse in self.lapses.items() if is_own or result.at > lapse.since}
+        return tuple(entry for entry in self.build.policy.known_failures_of(self.scenario) if entry not in lapsed)
 
     def within(self, slot: Slot) -> list[Classified]:
         """Return the results that can open the gate in one slot."""

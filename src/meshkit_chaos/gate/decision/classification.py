@@ -1,12 +1,12 @@
 """Step 1 of a decision: what each result is worth for one required scenario (rules 1, 3 and 5)."""
 
-from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from typing import Final, Literal
 
 from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.formatting import format_list
 from meshkit_chaos.gate.decision.evidence import Build, Examined, place_of
+from meshkit_chaos.gate.decision.known_failures import without_known_failures
 from meshkit_chaos.gate.decision.limits import (
     find_lowered_limits,
     is_within,
@@ -16,7 +16,6 @@ from meshkit_chaos.gate.decision.limits import (
 )
 from meshkit_chaos.gate.decision.strictness import find_relaxations
 from meshkit_chaos.gate.policy.fault_coverage import can_repeat_faults
-from meshkit_chaos.gate.policy.known_failures import without_known_failures
 from meshkit_chaos.gate.policy.model import Requirement
 from meshkit_chaos.gate.policy.required import DefinedScenario, Place
 from meshkit_chaos.gate.policy.selection import in_required_class
@@ -143,7 +142,7 @@ def hold_to_requirement(build: Build, requirement: Requirement, examined: Examin
     stored, defined, place = examined.stored, examined.defined, place_of(examined.stored, examined.defined)
     if why := _explain_other_class(requirement, examined):
         return Classified(result=stored, standing="other-class", place=place, defined=defined, why=why)
-    result = _rejudge(requirement, examined, build.policy.known_failures_of(examined.scenario))
+    result = _rejudge(requirement, examined)
     # A limit that was lowered after a reviewed build ran can be applied to its times, and so can one that it missed.
     are_limits_applied = build.is_reviewed or result.verdict != "pass"
     eased = tuple(one.sentence for one in examined.relaxations if not (one.objective and are_limits_applied))
@@ -167,9 +166,9 @@ def _is_no_longer_required(failure: Classified, record: RecordedScenarios | None
     return bool(record and ran and not can_repeat_faults(required, ran, record.environments.get(result.scenario)))
 
 
-def _rejudge(requirement: Requirement, examined: Examined, known: Collection[str]) -> PastScenario:
+def _rejudge(requirement: Requirement, examined: Examined) -> PastScenario:
     """Apply what is required. Otherwise a branch could relax a test, and then clear what it measured by a lucky run."""
-    defined, result = examined.defined, without_known_failures(examined.remeasured, known)
+    defined, result = examined.defined, without_known_failures(without_misleading_times(examined.remeasured), examined.known)
     if names := requirement.objectives:
         # If a required objective is missing, it may have failed under an id that the scenario no longer has.
         current = {one.id for one in defined.scenario.objectives} if defined else set()
@@ -177,7 +176,7 @@ def _rejudge(requirement: Requirement, examined: Examined, known: Collection[str
         result = with_only_objectives(result, (*names, *former))
     if defined and (defined.commit or examined.relaxations):
         result = with_tolerance(result, defined.scenario.repeats.fail_at)
-    return without_misleading_times(result, examined.other_causes) if result.verdict == "fail" else result
+    return result
 
 
 def _explain_other_class(requirement: Requirement, examined: Examined) -> str:

@@ -13,7 +13,7 @@ from meshkit_chaos.base.formatting import format_count, format_list
 from meshkit_chaos.gate.decision.advice import advise
 from meshkit_chaos.gate.decision.cases import Case, Outcome
 from meshkit_chaos.gate.decision.evidence import Build
-from meshkit_chaos.gate.decision.notes import find_scenarios_with_known_failures, note_case, note_decision
+from meshkit_chaos.gate.decision.notes import find_ignored_failures, note_case, note_decision
 from meshkit_chaos.gate.decision.policy_checks import check_policy, check_selection, policy_item
 from meshkit_chaos.gate.decision.recent_failures import RecentFailures
 from meshkit_chaos.gate.decision.table import decide_case
@@ -105,7 +105,7 @@ def build_decision(build: Build, rulings: Sequence[Ruling], overrides: ReviewedO
     return Decision(
         open=exit_code == OPEN,
         exit_code=exit_code,
-        sentence=_summarise(items, find_scenarios_with_known_failures(build)),
+        sentence=_summarise(items, {case.scenario for case in cases if any(find_ignored_failures(case))}),
         at=build.now,
         subject={key: value for key, value in subject.pairs.items() if not (subject.inferred and key == "commit")},
         digests={**subject.members, **{f"file-{number}": digest for number, digest in enumerate(subject.digests, 1)}},

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.gate.decision.strictness import Relaxation
-from meshkit_chaos.gate.policy.model import Policy
+from meshkit_chaos.gate.policy.model import KnownFailure, Policy
 from meshkit_chaos.gate.policy.required import DefinedScenario, LimitSource, Obstacle, Place, RequiredTests
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import PastInvocation, PastScenario, RecordedScenarios
@@ -109,8 +109,6 @@ class Build(Struct, frozen=True, kw_only=True):
 class Examined(Struct, frozen=True, kw_only=True):
     """A stored result, and how its test compares with ``defined``, the closest required definition."""
 
-    scenario: str
-    """The required scenario's id, which differs from the result's after a rename."""
     stored: PastScenario
     remeasured: PastScenario
     """The result with the required objectives and limits that its samples miss."""
@@ -119,8 +117,8 @@ class Examined(Struct, frozen=True, kw_only=True):
     build_content: Content | None = None
     """The build's content, in the scope of the result's."""
     relaxations: tuple[Relaxation, ...] = ()
-    other_causes: Mapping[str, str] = {}
-    """The failures that are not about an objective, by run id."""
+    known: tuple[KnownFailure, ...] = ()
+    """The known failures that apply to it."""
     is_pruned: bool = False
     is_simulated: bool = False
     replaces_real_environment: bool = False

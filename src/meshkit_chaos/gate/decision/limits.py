@@ -123,21 +123,16 @@ def find_lowered_limits(stored: PastScenario, judged: PastScenario) -> dict[str,
     }
 
 
-def without_misleading_times(result: PastScenario, causes: Mapping[str, str]) -> PastScenario:
-    """Drop the times of objectives that would have failed however fast they were, so that no limit or override excuses them.
+def without_misleading_times(result: PastScenario) -> PastScenario:
+    """Drop the times of objectives that would have failed however fast they were, so that no limit or override excuses them."""
 
-    ``causes`` has, by run id, a failed check that an earlier release charged to the run's objectives when it stored them.
-    """
-
-    def correct(one: PastObjective, cause: str) -> PastObjective:
+    def correct(one: PastObjective, run: PastRun) -> PastObjective:
+        cause = run.details.cause if run.details and run.details.checks == "fail" else ""
         if one.verdict != "fail" or one.hi is None or not (cause or (one.limit is not None and one.hi <= one.limit)):
             return one
         return structs.replace(one, hi=None, sentence=one.sentence if cause in one.sentence else f"{one.sentence}; and {cause}")
 
-    runs = (
-        structs.replace(run, objectives=tuple(correct(one, causes.get(run.run, "")) for one in run.objectives))
-        for run in result.runs
-    )
+    runs = (structs.replace(run, objectives=tuple(correct(one, run) for one in run.objectives)) for run in result.runs)
     return structs.replace(result, runs=tuple(runs))
 
 

@@ -6,6 +6,7 @@ from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.formatting import format_count, format_list, format_share
 from meshkit_chaos.gate.decision.cases import Case, Outcome
 from meshkit_chaos.gate.decision.evidence import Build
+from meshkit_chaos.gate.decision.known_failures import is_within_bounds
 from meshkit_chaos.gate.decision.voids import format_void_command
 from meshkit_chaos.gate.model import PASSING_CODES, Item
 from meshkit_chaos.gate.policy.model import KnownFailure
@@ -58,7 +59,7 @@ def note_decision(cases: Sequence[Case], items: Sequence[Item], build: Build) ->
     if skipped := build.required.skipped_places:
         yield f"not required, because the build is older than its environment file: {format_list(map(str, skipped))}"
     yield from _note_options(cases)
-    yield from _note_known_failures(build)
+    yield from (note for case in cases for note in _note_known_failures(case))
     yield from _note_ignored_failures(cases, build)
     compared = {(item.scenario, one.objective) for item in items for one in item.comparisons}
     if compared and build.policy.regression is not None:
@@ -81,29 +82,28 @@ def _note_options(cases: Sequence[Case]) -> Iterator[str]:
                 yield from [f"{case.scenario} ran with {', '.join(options)}"] * bool(options)
 
 
-def find_scenarios_with_known_failures(build: Build) -> set[str]:
-    """Return the scenarios in which this build missed an objective that the policy lists as a known failure."""
-    return {known.scenario for known in build.policy.known_failures if _was_missed(known, build)}
+def find_ignored_failures(case: Case) -> Iterator[KnownFailure]:
+    """Yield the known failures that occurred in the build, and that do not count against it."""
+    for known in case.build.policy.known_failures_of(case.scenario):
+        results = (one.result for one in case.own if one.result.objectives.get(known.objective) != "fail")
+        if any(run.details and known.objective in run.details.missed for result in results for run in result.runs):
+            yield known
 
 
-def _was_missed(known: KnownFailure, build: Build) -> bool:
-    results = (one for one in build.candidates if one.scenario == known.scenario and build.subject.tested_by(one))
-    return any(run.details and known.objective in run.details.missed for result in results for run in result.runs)
-
-
-def _note_known_failures(build: Build) -> Iterator[str]:
-    for known in build.policy.known_failures:
-        name = f"{known.scenario}, {known.objective}"
-        results = [one for one in build.candidates if one.scenario == known.scenario and build.subject.tested_by(one)]
-        runs = [run for result in results if result.objectives.get(known.objective, "pass") != "pass" for run in result.runs]
-        if any(run.details is None for run in runs):
-            yield f"the known failure {name} still counts, because an earlier version indexed it; run `history rebuild`"
-        elif _was_missed(known, build):
-            yield f"ignored the known failure {name}: {known.reason}"
+def _note_known_failures(case: Case) -> Iterator[str]:
+    ignored, results = set(find_ignored_failures(case)), [one.result for one in case.own]
+    for known in case.build.policy.known_failures_of(case.scenario):
+        name = f"the known failure {known.scenario}, {known.objective}"
+        if known in case.lapses:
+            yield f"{name} no longer applies, because {case.lapses[known].why}"
+        elif not all(is_within_bounds(result, known) for result in results):
+            yield f"{name} does not apply, because a run is not within its bounds"
+        elif known in ignored:
+            yield f"ignored {name}: {known.reason}"
         elif is_cause(known.objective):  # a result lists a cause only if it occurred
             continue
-        elif results and all(one.objectives and known.objective not in one.objectives for one in results):
-            yield f"the known failure {name} has no effect, because the scenario has no such objective"
+        elif results and all(one.stored.objectives and known.objective not in one.stored.objectives for one in case.candidates):
+            yield f"{name} has no effect, because the scenario has no such objective"
 
 
 def _note_ignored_failures(cases: Sequence[Case], build: Build) -> Iterator[str]:
@@ -112,7 +112,7 @@ def _note_ignored_failures(cases: Sequence[Case], build: Build) -> Iterator[str]
     for result in build.named_results:
         if is_simulated_result(result) and not build.policy.simulated:
             continue
-        known = build.policy.known_failures_of(result.scenario)
+        known = {entry.objective for entry in build.policy.known_failures_of(result.scenario)}
         failed = (name for name, verdict in result.objectives.items() if verdict == "fail" and name not in known)
         if ignored := [name for name in failed if (result.invocation, result.scenario, name) not in counted]:
             yield f"ignored a failure of {result.scenario}, because no blocking requirement checks {', '.join(ignored)}"

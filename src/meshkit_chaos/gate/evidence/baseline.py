@@ -8,8 +8,8 @@ from msgspec import structs
 
 from meshkit_chaos.base.git import git_output
 from meshkit_chaos.gate.decision.cases import Case
+from meshkit_chaos.gate.decision.known_failures import without_known_failures
 from meshkit_chaos.gate.evidence.sources import Sources, newest_first
-from meshkit_chaos.gate.policy.known_failures import without_known_failures
 from meshkit_chaos.gate.policy.model import Regression
 from meshkit_chaos.gate.policy.selection import in_required_class
 from meshkit_chaos.history.model import PastScenario, ResultQuery
@@ -29,9 +29,8 @@ def load_baseline(sources: Sources, case: Case, rules: Regression) -> list[PastS
     queries = [structs.replace(query, newest=MAX_BASELINE_RESULTS)]
     clusters = dict.fromkeys(slot.place.cluster for slot in case.slots if slot.place.cluster)
     queries += (restrict_to_cluster(name, structs.replace(query, newest=MAX_CLUSTER_BASELINE_RESULTS)) for name in clusters)
-    known = sources.policy.known_failures_of(case.scenario)
     results = [
-        without_known_failures(one, known)
+        without_known_failures(one, case.known_failures_for(one))
         for one in newest_first(one for each in queries for one in sources.load(each))
         if in_required_class(case.requirement, one) and not sources.subject.tested_by(one) and not one.context.is_experiment
     ]

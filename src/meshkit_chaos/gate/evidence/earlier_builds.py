@@ -1,4 +1,4 @@
-"""Loads the recent failures that a build contains, however they were merged, and the results that followed them (rule 6)."""
+"""Loads results of earlier builds: the failures that a build contains (rule 6), and the passes that end a known failure."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -12,6 +12,7 @@ from meshkit_chaos.environments.tested_files.content import declarations_of
 from meshkit_chaos.environments.tested_files.declarations import is_never_system
 from meshkit_chaos.gate.decision.cases import Case
 from meshkit_chaos.gate.decision.changes import find_carriers, is_merged
+from meshkit_chaos.gate.decision.lapses import check_failing_nights, find_first_pass
 from meshkit_chaos.gate.decision.recent_failures import start_of_counted_nights
 from meshkit_chaos.gate.evidence.results import examine
 from meshkit_chaos.gate.evidence.sources import Sources, newest_first
@@ -43,11 +44,37 @@ def with_earlier_builds(sources: Sources, case: Case, failures: Sequence[PastSce
             followers = (one for one in earlier if any(_contains(sources, commit_hash_of(one), name) for name in carriers))
             successors[failure.invocation] = {result.invocation for result in (*followers, *merged)}
             earlier = list(newest_first((*earlier, *merged)))
-    examined = partial(examine, sources, case.scenario, case.variants)
+    examined = partial(examine, sources, case)
     earlier_results = list(map(examined, earlier if contained and not limit else ()))
     return replace(
         case, earlier_failures=list(map(examined, contained)), earlier_results=earlier_results, successors=successors
     )
+
+
+def with_lapses(sources: Sources, case: Case) -> Case:
+    """Add the known failures that no longer apply to a case."""
+    entries = [one for one in sources.policy.known_failures_of(case.scenario) if one.failing_nights or not one.is_intermittent]
+    results = newest_first(sources.load(ResultQuery(scenarios=case.ids, invalidated=True))) if entries else ()
+    results = tuple(result for result in results if _has_tested_its_commit(sources, result))
+    # Whereas a failure of a deleted branch counts unless the build is known to lack it, a pass needs proof.
+    ancestors = [
+        result
+        for result in reversed(results)
+        if sources.is_earlier(result)
+        and (sources.is_ancestor(commit_hash_of(result), sources.subject.full_hash) or _is_of_protected_branch(sources, result))
+    ]
+    lapses = {}
+    for entry in entries:
+        if entry.is_intermittent:
+            lapses[entry] = check_failing_nights(case, entry, (*ancestors, *filter(sources.subject.is_concerned_by, results)))
+        else:
+            passes = (examine(sources, case, one) for one in ancestors if one.objectives.get(entry.objective) != "fail")
+            lapses[entry] = find_first_pass(case, entry, passes)
+    return replace(case, lapses={entry: lapse for entry, lapse in lapses.items() if lapse})
+
+
+def _is_of_protected_branch(sources: Sources, result: PastScenario) -> bool:
+    return not (branch := branch_of(result)) or sources.policy.protects(branch)
 
 
 def _has_tested_its_commit(sources: Sources, result: PastScenario) -> bool:

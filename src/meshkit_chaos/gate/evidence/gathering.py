@@ -10,7 +10,7 @@ from meshkit_chaos.gate.decision.evidence import Build, CommittedFiles, place_of
 from meshkit_chaos.gate.decision.uncleared_misses import with_repeated_windows
 from meshkit_chaos.gate.evidence.announcements import read_announcements
 from meshkit_chaos.gate.evidence.baseline import load_baseline
-from meshkit_chaos.gate.evidence.earlier_builds import with_earlier_builds
+from meshkit_chaos.gate.evidence.earlier_builds import with_earlier_builds, with_lapses
 from meshkit_chaos.gate.evidence.results import examine
 from meshkit_chaos.gate.evidence.scenarios import GitScenarios
 from meshkit_chaos.gate.evidence.sources import Sources
@@ -121,8 +121,8 @@ def _with_results(sources: Sources, case: Case, failures: Sequence[PastScenario]
     candidates = with_repeated_windows([one for one in sources.candidates if one.scenario in case.ids])
     own = [one for one in candidates if sources.subject.tested_by(one)]
     in_git = sorted(sources.required.variants(case.scenario), key=lambda one: (one.file.count("/"), one.file != SCENARIOS))
-    case = replace(case, variants=in_git or _find_recorded_definition(sources, case.scenario, own))
-    examined = partial(examine, sources, case.scenario, case.variants)
+    case = with_lapses(sources, replace(case, variants=in_git or _find_recorded_definition(sources, case.scenario, own)))
+    examined = partial(examine, sources, case)
     tested = {(one.invocation, one.scenario) for one in own}
     others = (one for one in failures if (one.invocation, one.scenario) not in tested)
     has_valid_result = any(not sources.is_pruned(one) for one in candidates)

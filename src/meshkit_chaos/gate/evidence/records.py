@@ -30,8 +30,8 @@ class Records:
     """Lookups by invocation. They find nothing if its records are unreadable."""
 
     recorded: Callable[[str], RecordedScenarios | None] = lambda _: None
-    verdicts: Callable[[str, Scenario | None], Mapping[str, Verdict]] = lambda _invocation, _scenario: {}
-    """The verdicts by run id, optionally under another version of one scenario."""
+    verdicts: Callable[[str, Scenario], Mapping[str, Verdict]] = lambda _invocation, _scenario: {}
+    """The verdicts by run id, under another version of one scenario."""
 
 
 def open_records(index: IndexReader, store: Store) -> Records:
@@ -51,11 +51,9 @@ def open_records(index: IndexReader, store: Store) -> Records:
     return Records(read_definitions, partial(_evaluate_records, index, store))
 
 
-def _evaluate_records(index: IndexReader, store: Store, invocation: str, scenario: Scenario | None) -> Mapping[str, Verdict]:
+def _evaluate_records(index: IndexReader, store: Store, invocation: str, scenario: Scenario) -> Mapping[str, Verdict]:
     with _stored_results(index, store, invocation) as results:
         runs = zip(results.verdict.runs, results.records, strict=True) if results else ()
-        if scenario is None:
-            return {run.run: run for run, _ in runs}
         return {run.run: judge(record, scenario=scenario) for run, record in runs if record and run.scenario == scenario.id}
 
 

@@ -1,12 +1,13 @@
 """Compares the test behind a stored result with the required test, by the result's record and by git."""
 
 import posixpath
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from msgspec import structs
 
 from meshkit_chaos.base.formatting import format_duration
 from meshkit_chaos.environments.binaries.version_overrides import settings_of
+from meshkit_chaos.gate.decision.cases import Case
 from meshkit_chaos.gate.decision.evidence import Examined, place_of
 from meshkit_chaos.gate.decision.limits import pair_objectives, with_lower_limits
 from meshkit_chaos.gate.decision.strictness import Relaxation, find_environment_relaxations, find_relaxations, has_limit
@@ -23,9 +24,9 @@ from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.project.release_tags import read_trees, releases_in_history
 
 
-def examine(sources: Sources, scenario: str, variants: Sequence[DefinedScenario], stored: PastScenario) -> Examined:
-    """Examine a result of any build. ``variants`` are the required definitions of its scenario."""
-    git, file = sources.git, stored.context.file
+def examine(sources: Sources, case: Case, stored: PastScenario) -> Examined:
+    """Examine a result of any build for a case."""
+    git, file, variants = sources.git, stored.context.file, case.variants
     defined = next((one for one in variants if file in (one.file, git.path_in_build(one.file) if git else "")), None)
     defined = defined or min(variants, key=lambda one: len(_compare(sources, stored, one)), default=None)
     record, relaxations = sources.records.recorded(stored.invocation), _compare(sources, stored, defined)
@@ -34,16 +35,14 @@ def examine(sources: Sources, scenario: str, variants: Sequence[DefinedScenario]
     is_simulated = any(map(is_simulated_result, (stored, *beside)))
     named = git.load_environment(defined.commit, defined.environment) if is_simulated and git and defined else None
     is_listed = any(one.path == place_of(stored, defined).path for one in sources.required.places)
-    has_failed = "fail" in (remeasured.verdict, *(run.verdict for run in remeasured.runs))
     return Examined(
-        scenario=scenario,
         stored=stored,
         remeasured=remeasured,
         defined=defined,
         record=record,
         build_content=sources.content_like(stored),
         relaxations=relaxations,
-        other_causes=_find_other_causes(sources, stored) if has_failed else {},
+        known=case.known_failures_for(stored),
         is_pruned=sources.is_pruned(stored),
         is_simulated=is_simulated,
         replaces_real_environment=named is not None and not is_virtual(named) and not is_listed,
@@ -138,15 +137,3 @@ def _required_environment(
 
 def _scenario_in(sources: Sources, defined: DefinedScenario, used: EnvironmentDescription | None) -> Scenario:
     return sources.git.scenario_in(defined, used) if sources.git and defined.commit else defined.scenario
-
-
-def _find_other_causes(sources: Sources, result: PastScenario) -> dict[str, str]:
-    """Return, by run id, the failures that are not about an objective. Only an old index makes this read the record."""
-    if all(run.details for run in result.runs):
-        return {run.run: run.details.cause for run in result.runs if run.details and run.details.checks == "fail"}
-    return {
-        run: one.sentence
-        for run, verdict in sources.records.verdicts(result.invocation, None).items()
-        for one in verdict.findings
-        if one.verdict == "fail" and one.about != "objective" and not one.informational
-    }

@@ -115,7 +115,8 @@ def _build_policy(text: GateText, *, path: str, digest: str) -> Policy:
         digest=digest,
         requirements=tuple(_build_requirement(one, text) for one in text.requirements),
         known_failures=tuple(
-            KnownFailure(scenario=one.scenario, objective=one.objective, reason=one.reason) for one in text.known_failures or ()
+            KnownFailure(scenario=one.scenario, objective=one.objective, reason=one.reason, **dict(one.intermittent or ()))
+            for one in text.known_failures or ()
         ),
         regression=_build_regression(text.regression) if text.regression else None,
         nightly=_build_nightly(text.nightly) if text.nightly else None,

@@ -129,11 +129,18 @@ class Requirement(Struct, frozen=True, kw_only=True):
 
 
 class KnownFailure(Struct, frozen=True, kw_only=True):
-    """One objective of one scenario that blocks no release, whatever its verdict."""
+    """One objective of one scenario that blocks no release: within the bounds if there are any, or else until it passes."""
 
     scenario: str
     objective: str
     reason: str
+    within: Duration | None = None
+    anomalies: int | None = None
+    failing_nights: int | None = None
+
+    @property
+    def is_intermittent(self) -> bool:
+        return (self.within, self.anomalies, self.failing_nights) != (None, None, None)
 
 
 class ProjectEnvironments(Struct, frozen=True, kw_only=True):
@@ -171,9 +178,8 @@ class Policy(Struct, frozen=True, kw_only=True):
     third_party: tuple[str, ...] = ()
     """The project file's entries, which also apply to the results of earlier commits."""
 
-    def known_failures_of(self, scenario: str) -> dict[str, str]:
-        """Return the reason for each objective of a scenario that is known to fail."""
-        return {one.objective: one.reason for one in self.known_failures if one.scenario == scenario}
+    def known_failures_of(self, scenario: str) -> tuple[KnownFailure, ...]:
+        return tuple(one for one in self.known_failures if one.scenario == scenario)
 
     def with_environments(self, environments: ProjectEnvironments) -> Policy:
         """Return the policy with a project's environments. Requirements that list no clusters get the project's."""

@@ -230,12 +230,36 @@ class RequirementText(StrictModel):
     )
 
 
+class IntermittentText(StrictModel):
+    """The bounds of a known failure that occurs only in some runs. Set at least one key. Beyond any bound, it blocks."""
+
+    within: PositiveDuration | None = optional_key(
+        "The longest recovery time, or period of lost writes, that a run may have.", examples=["9s"]
+    )
+    anomalies: Whole | None = optional_key("The most anomalies that the consistency check of a run may find.", examples=[2])
+    failing_nights: Annotated[int, Field(ge=1, le=9)] | None = optional_key(
+        "On how many of the last ten nights the objective may have failed.", examples=[3]
+    )
+
+    @model_validator(mode="after")
+    def _require_a_bound(self) -> IntermittentText:
+        if any(dict(self).values()):
+            return self
+        message = "expected at least one of within, anomalies and failing_nights, got none"
+        raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": "for example, intermittent: {within: 9s}"})
+
+
 class KnownFailureText(StrictModel):
     """One objective of one scenario that is known to fail. It blocks no release, but the rest of the scenario still does."""
 
     scenario: Identifier = required_key("The id of the scenario. Globs are not allowed.", examples=["clock-behind"])
     objective: Line = required_key(_OBJECTIVE_OR_CAUSE, examples=["consistent-lease", "rollback.all-alive"])
     reason: Line = required_key("Why the failure is accepted. Decisions quote it.", examples=["two leaders for 7 s"])
+    intermittent: IntermittentText | None = optional_key(
+        "The bounds of a failure that occurs only in some runs. Without them, the entry lapses once the objective has passed "
+        "on an ancestor of the build.",
+        examples=[{"anomalies": 2}],
+    )
 
 
 class GateText(StrictModel):
@@ -283,7 +307,7 @@ class GateText(StrictModel):
         "The requirements that a build must meet to be released."
     )
     known_failures: list[KnownFailureText] | None = optional_key(
-        "Objectives that do not block a release, whatever their verdict. A decision names the failures that it ignored."
+        "Objectives that do not block a release until they pass, or within bounds. A decision names what it ignored."
     )
     regression: RegressionText | None = optional_key("How a build is compared with earlier releases.")
     nightly: NightlyText | None = optional_key(

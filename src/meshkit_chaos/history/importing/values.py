@@ -196,6 +196,7 @@ def _run_details(verdict: Verdict) -> RunDetails:
         missed=(*missed, *find_failure_causes(verdict)),
         excused=tuple(one.id for one in counted if one.about == "objective" and has_excused_miss(verdict, one.id)),
         busy=bool(verdict.busy),
+        anomalies={one.id: count for one in counted if one.history and (count := sum(one.history.anomalies.values()))},
     )
 
 

@@ -29,7 +29,15 @@ from meshkit_chaos.history.files.records import InvocationRecord, encode_record
 from meshkit_chaos.history.importing.evaluation import DocumentRenderer, no_documents, read_bundle
 from meshkit_chaos.history.importing.values import past_objectives
 from meshkit_chaos.history.index import writes
-from meshkit_chaos.history.model import InvocationResults, PastInvocation, PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.history.model import (
+    InvocationResults,
+    PastInvocation,
+    PastObjective,
+    PastRun,
+    PastScenario,
+    RunContext,
+    RunDetails,
+)
 from meshkit_chaos.history.remote.selection import read_pull_status
 from meshkit_chaos.history.store import History, index_record
 from meshkit_chaos.history.stores.folder import blob_name, blob_path, read_files, require_content
@@ -115,8 +123,8 @@ def _without_unindexed_fields(evaluated: PastScenario, indexed: PastScenario | N
         return evaluated
     with_offset = {run.run for run in indexed.runs if run.moment is not None}
     runs = (run if run.run in with_offset else structs.replace(run, moment=None, spread=None) for run in evaluated.runs)
-    with_details = {run.run for run in indexed.runs if run.details is not None}
-    runs = (run if run.run in with_details else structs.replace(run, details=None) for run in runs)
+    details = {run.run: run.details for run in indexed.runs}
+    runs = (structs.replace(run, details=_without_unindexed_details(run.details, details.get(run.run))) for run in runs)
     missing = {name: value for name, value in structs.asdict(indexed.context).items() if not value}
     if indexed.context != RunContext():  # every version that stored a context stored these
         missing = {
@@ -124,6 +132,12 @@ def _without_unindexed_fields(evaluated: PastScenario, indexed: PastScenario | N
         }
     context = structs.replace(evaluated.context, **missing)
     return structs.replace(evaluated, was=evaluated.was if indexed.was else "", runs=tuple(runs), context=context)
+
+
+def _without_unindexed_details(evaluated: RunDetails | None, indexed: RunDetails | None) -> RunDetails | None:
+    if evaluated is None or indexed is None:
+        return None
+    return evaluated if indexed.anomalies else structs.replace(evaluated, anomalies={})
 
 
 def _recorded_invocation_fields(invocation: PastInvocation) -> PastInvocation:

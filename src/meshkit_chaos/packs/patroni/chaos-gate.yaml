@@ -4,7 +4,8 @@ match: commit
 requirements:
   - id: all
     scenarios: ["*"]
-# Before version 3.0.3, Patroni fails these objectives, as README.md explains. Delete an entry when you have fixed its cause.
+# Before version 3.0.3, Patroni fails these objectives, as README.md explains.
+# An entry lapses once its objective has passed, so delete it when you have fixed its cause.
 known_failures:
   - {scenario: primary-frozen, objective: stay-nothing-undone, reason: the old primary takes the lock back}
   - {scenario: postgres-frozen, objective: stay-nothing-undone, reason: the old primary takes the lock back}

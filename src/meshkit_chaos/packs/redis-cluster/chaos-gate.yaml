@@ -4,7 +4,8 @@ match: commit
 requirements:
   - id: all
     scenarios: ["*"]
-# With its default settings, Redis fails these objectives, as README.md explains. Delete an entry when you have fixed its cause.
+# With its default settings, Redis fails these objectives, as README.md explains.
+# An entry lapses once its objective has passed, so delete it when you have fixed its cause.
 known_failures:
   - {scenario: third-lost, objective: stay-others, reason: cluster-require-full-coverage is on}
 # To also block releases when the scheduled nightly run is missing, enable this line:

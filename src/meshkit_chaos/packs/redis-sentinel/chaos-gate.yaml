@@ -4,7 +4,8 @@ match: commit
 requirements:
   - id: all
     scenarios: ["*"]
-# With its default settings, Redis fails these objectives, as README.md explains. Delete an entry when you have fixed its cause.
+# With its default settings, Redis fails these objectives, as README.md explains.
+# An entry lapses once its objective has passed, so delete it when you have fixed its cause.
 known_failures:
   - {scenario: primary-frozen, objective: recover-one-writer, reason: the old primary still takes writes}
   - {scenario: primary-frozen, objective: always-one-at-most, reason: the old primary still takes writes}

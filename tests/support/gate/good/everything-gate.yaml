@@ -20,6 +20,10 @@ requirements:
     environment_class: kind-*
 known_failures:
   - {scenario: leader-paused, objective: always-one-at-most, reason: two leaders for 7 s}
+  - scenario: leader-paused
+    objective: consistent-lease
+    reason: a stale answer
+    intermittent: {within: 1s, anomalies: 2, failing_nights: 3}
 regression:
   false_alarms: 1%
   effect: 25%
