@@ -6,22 +6,26 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
+from typing import Final
 
-from meshkit_chaos.base.ci_run_url import ci_run_url
+from meshkit_chaos.base.ci_run_url import ci_attempt, ci_run_url
 from meshkit_chaos.base.clock import SystemClock
-from meshkit_chaos.base.errors import ChaosError
-from meshkit_chaos.base.git import cached_git_queries
+from meshkit_chaos.base.errors import CannotRun, ChaosError
+from meshkit_chaos.base.git import cached_git_queries, git_output
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.ci.jobs.given_build import plan_given_build
 from meshkit_chaos.ci.jobs.run import RunJobOptions, Target, list_targets, select_tags, with_trigger
 from meshkit_chaos.ci.jobs.trusted import TrustedJob
 from meshkit_chaos.environments.tested_files.checkout import Checkout
 from meshkit_chaos.gate.decision.evidence import Announcement, PlannedRuns
-from meshkit_chaos.gate.evidence.announcements import store_announcement
+from meshkit_chaos.gate.evidence.announcements import store_announcement, store_report
 from meshkit_chaos.gate.policy.required import Place
 from meshkit_chaos.gate.retest import open_required_tests
 from meshkit_chaos.scenario.project.lookup import find_project
 from meshkit_chaos.scenario.project.settings import ProjectSettings, is_file_name
+
+ANNOUNCED: Final = Path("chaos-start/announced.txt")
+"""Has the URL and the attempt of the pipeline run that ``ci start`` announced."""
 
 
 def announce_run(job: TrustedJob, options: RunJobOptions, *, build: str, environment: str | None, cluster: str | None) -> None:
@@ -37,7 +41,10 @@ def announce_run(job: TrustedJob, options: RunJobOptions, *, build: str, environ
         commit, runs = job.context.commit, tuple(_plan_files(project, options, targets))
     clock = SystemClock()
     logger.info(f"announcing a run of commit {commit[:12]}")
-    announcement = Announcement(commit=commit, at=clock.wall_ns(), ci_run=ci_run_url(os.environ), runs=runs)
+    tree = git_output(Path(), "rev-parse", "--verify", "--quiet", "--end-of-options", f"{commit}^{{tree}}")
+    announcement = Announcement(commit=commit, tree=tree, at=clock.wall_ns(), ci_run=ci_run_url(os.environ), runs=runs)
+    (job.workspace / ANNOUNCED).parent.mkdir(exist_ok=True)
+    (job.workspace / ANNOUNCED).write_text(f"{announcement.ci_run} {ci_attempt(os.environ)}", encoding="utf-8")
     with job.open_history(make=True) as history:
         store_announcement(history.store, announcement, clock)
     job.push()
@@ -48,8 +55,28 @@ def announce_rejected_results(job: TrustedJob, results: Sequence[Path]) -> None:
     with suppress(ChaosError), job.open_history() as history:  # the import reported the error
         if rejected := next((out for out in results if not history.has_results(out)), None):
             problem = f"the results in {rejected.name} could not be imported"
-            announcement = Announcement(commit=job.context.commit, at=history.clock.wall_ns(), problem=problem)
+            now, url = history.clock.wall_ns(), ci_run_url(os.environ)
+            announcement = Announcement(commit=job.context.commit, at=now, ci_run=url, problem=problem)
             store_announcement(history.store, announcement, history.clock)
+
+
+def answer_announcement(job: TrustedJob, results: Sequence[Path]) -> None:
+    """State that the pipeline run has no further results, unless some of these did not enter the history."""
+    with suppress(ChaosError), job.open_history() as history:  # the import or the pull reported the error
+        if all(map(history.has_results, results)):
+            store_report(history.store, commit=job.context.commit, ci_run=ci_run_url(os.environ), clock=history.clock)
+
+
+def require_announced_attempt() -> None:
+    """Raise CannotRun if only an earlier attempt of this pipeline run was announced, because a failure could then get lost."""
+    url, attempt = ci_run_url(os.environ), ci_attempt(os.environ)
+    files = filter(Path.is_file, ANNOUNCED.parent.rglob(ANNOUNCED.name))
+    announced = {file.read_text(encoding="utf-8", errors="replace").rpartition(" ")[::2] for file in files}
+    if (url, str(attempt)) not in announced and url in dict(announced):
+        raise CannotRun(
+            f"nothing was run, because attempt {attempt} of this pipeline run was not announced",
+            hint="rerun all jobs, including the one with `ci start`, or start a new pipeline run",
+        )
 
 
 def _find_tested_project(job: TrustedJob) -> ProjectSettings:

@@ -6,8 +6,9 @@ from pathlib import Path
 
 from meshkit_chaos.base.errors import CannotRun, ChaosError
 from meshkit_chaos.base.formatting import format_count
+from meshkit_chaos.base.git import git_output
 from meshkit_chaos.base.logs import logger
-from meshkit_chaos.ci.jobs.announcement import announce_rejected_results
+from meshkit_chaos.ci.jobs.announcement import announce_rejected_results, answer_announcement
 from meshkit_chaos.ci.jobs.bisect import export_recent_results
 from meshkit_chaos.ci.jobs.gate import GATE_LOG, decide, matches_by_digest
 from meshkit_chaos.ci.jobs.steps import show_storage_failure
@@ -16,6 +17,7 @@ from meshkit_chaos.ci.jobs.workspace import find_results
 from meshkit_chaos.dashboard.export import export_with_badges
 from meshkit_chaos.dashboard.export_selection import select_detailed
 from meshkit_chaos.dashboard.live_sources import build_sources
+from meshkit_chaos.gate.policy.model import is_protected_branch
 from meshkit_chaos.gate.reading import read_decision_file
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.maintenance.retention import RetentionRules
@@ -26,6 +28,7 @@ from meshkit_chaos.notify.operations import send_notifications, watch_nightly_ru
 from meshkit_chaos.scenario.project.lookup import existing_overrides, reading_project_at
 from meshkit_chaos.scenario.project.settings import PROJECT_FILE
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.results import read_results
 
 
 def store_results(job: TrustedJob, folders: Sequence[Path]) -> list[Path]:
@@ -42,6 +45,22 @@ def store_results(job: TrustedJob, folders: Sequence[Path]) -> list[Path]:
     return results
 
 
+def find_protected_failures(job: TrustedJob, folders: Sequence[Path]) -> list[Path]:
+    """Return the results below these directories that may have a failure, if a protected branch has the pipeline's commit."""
+    listed = ("for-each-ref", "--format=%(refname:lstrip=3)", f"--contains={job.context.commit}", "refs/remotes/origin/")
+    branches = git_output(Path(), *listed).split()
+    if not any(name == job.context.trusted_branch or is_protected_branch(name, job.project.branches) for name in branches):
+        return []
+    return list(filter(_may_have_failed, find_results(job.workspace / folder for folder in folders)))
+
+
+def _may_have_failed(out: Path) -> bool:
+    try:
+        return any(run.verdict == "fail" for run in read_results(out).verdict.runs)
+    except ChaosError:  # the import reports it
+        return True
+
+
 def report_results(job: TrustedJob, folders: Sequence[Path], *, gate: bool, for_bisect: bool) -> None:
     """Store the results, check the gate, and send notifications.
 
@@ -50,6 +69,7 @@ def report_results(job: TrustedJob, folders: Sequence[Path], *, gate: bool, for_
     """
     results = store_results(job, folders)
     is_readable = job.pull()
+    answer_announcement(job, results)
     decided = gate and _decide_for_tested_build(job)
     _send(job, results, job.workspace / GATE_LOG if decided else None)
     job.push()

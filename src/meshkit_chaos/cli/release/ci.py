@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from meshkit_chaos.ci.jobs.announcement import require_announced_attempt
 from meshkit_chaos.ci.jobs.bisect import bisect_new_failures
 from meshkit_chaos.ci.jobs.context import detect_job
 from meshkit_chaos.ci.jobs.given_build import run_given_build
@@ -156,6 +157,7 @@ def run_command(
     if sudo and _restart(steps, missing_privileges(list_job_needs(job, project, options, environment, cluster, build))):
         return
     with unprivileged(project):
+        require_announced_attempt()
         if build:
             run_given_build(
                 steps,

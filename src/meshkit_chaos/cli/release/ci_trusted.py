@@ -9,12 +9,14 @@ import click
 from click.core import ParameterSource
 
 from meshkit_chaos.base.errors import UsageError
-from meshkit_chaos.ci.jobs.announcement import announce_run
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.ci.jobs.announcement import ANNOUNCED, announce_run
 from meshkit_chaos.ci.jobs.bisect import comment_on_tickets
 from meshkit_chaos.ci.jobs.context import detect_job
 from meshkit_chaos.ci.jobs.gate import GATE, GateRequest, OverrideRequest, gate_release, remove_earlier_decision
 from meshkit_chaos.ci.jobs.reporting import (
     export_dashboard,
+    find_protected_failures,
     notify_about_artifacts,
     report_results,
     store_results,
@@ -79,10 +81,12 @@ def start_command(
 ) -> None:
     """Announce a run in the history, and write the series of passes that the gate requires after a failure to chaos-start.
 
-    Give this command the options that choose what `ci run` runs. The gate stays closed for the commit until those results are
-    stored. Pass chaos-start to `ci run`, which then runs the series. Run the scenarios even if this command fails.
+    Give this command the options that choose what `ci run` runs. The gate stays closed for the commit until this pipeline run
+    has reported. Pass chaos-start to `ci run`, which then runs the series, and refuses a rerun that was not announced. Run the
+    scenarios even if this command fails.
     """
     SERIES.unlink(missing_ok=True)
+    ANNOUNCED.unlink(missing_ok=True)
     options = RunJobOptions(scenarios=tuple(scenarios.split()), trigger=trigger, deployed=deployed)
     with _open(steps, trusted_branch, history) as job:
         announce_run(job, options, build=(build or "").strip(), environment=environment, cluster=cluster)
@@ -97,6 +101,7 @@ def start_command(
 @click.option("--no-gate", is_flag=True, help="Do not check the gate, because only some scenarios were run.")
 @click.option("--for-bisect", is_flag=True, help="After a failure, copy recent results into chaos-gate for `ci bisect`.")
 @click.option("--store-only", is_flag=True, help="Neither check the gate nor notify, because a later job does both.")
+@job_input("--failures-only", is_flag=True, help="Report only failures, and only if a protected branch has the commit.")
 @job_command
 def report_command(
     steps: Steps,
@@ -106,6 +111,7 @@ def report_command(
     no_gate: bool,
     for_bisect: bool,
     store_only: bool,
+    failures_only: bool,
 ) -> None:
     """Store the results below DIR (default: chaos-results) in the history, check the gate, and send notifications. The decision
     goes to chaos-gate.
@@ -115,10 +121,13 @@ def report_command(
     """
     remove_earlier_decision()
     with _open(steps, trusted_branch, history) as job:
-        if store_only:
-            store_results(job, folders or (RESULTS,))
+        folders = folders or (RESULTS,)
+        if failures_only and not (folders := tuple(find_protected_failures(job, folders))):
+            logger.info("nothing is stored, because there is no failure of a protected commit")
+        elif store_only:
+            store_results(job, folders)
         else:
-            report_results(job, folders or (RESULTS,), gate=not no_gate, for_bisect=for_bisect)
+            report_results(job, folders, gate=not no_gate, for_bisect=for_bisect)
 
 
 @click.command("gate", epilog="Example: meshkit-chaos ci gate --trusted-branch main --digest out/meshd")

@@ -5,11 +5,10 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from meshkit_chaos.gate.decision.classification import Classified, carry, classify
-from meshkit_chaos.gate.decision.evidence import Announcement, Build, Examined, UsualRun
+from meshkit_chaos.gate.decision.evidence import Build, Examined, UsualRun
 from meshkit_chaos.gate.model import Comparison, ItemCode, Sighting
 from meshkit_chaos.gate.overrides.model import Override
 from meshkit_chaos.gate.policy.model import KnownFailure, Requirement
-from meshkit_chaos.gate.policy.nightly import CLOCK_TOLERANCE
 from meshkit_chaos.gate.policy.required import DefinedScenario, Place
 from meshkit_chaos.gate.policy.selection import explicit_scenarios
 from meshkit_chaos.history.model import PastScenario
@@ -105,41 +104,6 @@ class Case:
     def within(self, slot: Slot) -> list[Classified]:
         """Return the results that can open the gate in one slot."""
         return [one for one in self.own if slot.contains(one)]
-
-    def find_unanswered(self, slot: Slot) -> Announcement | None:
-        """Return the newest announced run of a slot that has no result (rule 4)."""
-        results = [found for found in self.results if slot.contains(found)]
-        commit = [found for found in results if self.build.subject.has_content_of(found.result)]
-        # Another run must show as much as the announced one would have, although it may have built other binaries.
-        replacing = (*self.within(slot), *(found for found in commit if found.standing == "other-build"))
-        announcements = self.build.announcements
-        answered = max((_date(found.result, announcements) for found in replacing), default=0)
-        own = {_date(found.result, announcements) for found in commit}
-        return next(
-            (one for one in announcements if one.at > answered and one.at not in own and self._is_announced(slot, one)),
-            None,
-        )
-
-    def _is_announced(self, slot: Slot, announcement: Announcement) -> bool:
-        """Return whether an announcement covers a slot, under the scenario's required labels or those with which it ran."""
-        variants = [slot.defined] if slot.is_own_file and slot.defined else self.variants
-        labels = {(defined.file, defined.scenario.id, defined.scenario.tags) for defined in variants}
-        labels |= {(found.result.context.file, found.result.scenario, found.result.tags) for found in self.within(slot)}
-        named = slot.defined.environment if slot.defined else ""
-        places = (place for runs in announcement.runs if any(runs.selects(*label) for label in labels) for place in runs.places)
-        return bool(announcement.problem) or any(
-            slot.place.contains(place if place.path else Place(cluster=place.cluster, path=named)) for place in places
-        )
-
-
-def _date(result: PastScenario, announcements: Sequence[Announcement]) -> int:
-    """Return the time of the announcement that a result answers, or else its own.
-
-    So a pipeline never answers for a later one or a later attempt, and its runner's clock hardly matters.
-    """
-    own = [one.at for one in announcements if one.ci_run and one.ci_run == result.context.ci_run]
-    ahead = (at for at in own[-1:] if at <= result.at + CLOCK_TOLERANCE.ns)
-    return next((at for at in own if at <= result.at), None) or next(ahead, result.at)
 
 
 def _list_slots(case: Case) -> Iterator[Slot]:

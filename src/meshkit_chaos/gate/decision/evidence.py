@@ -45,10 +45,15 @@ class Announcement(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     commit: str
     at: int
+    id: str = ""
+    """The ULID in its file name. It is not stored in the file."""
+    tree: str = ""
     ci_run: str = ""
     runs: tuple[PlannedRuns, ...] = ()
     problem: str = ""
     """Why it is unknown what ran. The announcement then covers every scenario and place."""
+    answers: str = ""
+    """If this is the pipeline's report, the id of its announcement."""
 
 
 class CommittedFiles(Struct, frozen=True, kw_only=True):
@@ -80,10 +85,12 @@ class Build(Struct, frozen=True, kw_only=True):
     candidates: tuple[PastScenario, ...] = ()
     """The results that have the build's commit label, its content or some of its digests, newest first."""
     voided: frozenset[str] = frozenset()
-    """The ids of the voided runs that were left out of the evidence."""
+    """The voided ids among the evidence."""
     untracked_files: frozenset[str] = frozenset()
     """The scenario files that ran in shards, and that git never had."""
     announcements: tuple[Announcement, ...] = ()
+    announced_results: tuple[PastScenario, ...] = ()
+    """The results of the announced commits, including the voided ones."""
     invocations_since_nightly: tuple[PastInvocation, ...] = ()
     """The invocations since the last nightly run was due."""
     module_results: Mapping[str, tuple[PastScenario, ...]] = {}

@@ -16,6 +16,7 @@ from typing import Final
 from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.errors import BUILD_FAILED
 from meshkit_chaos.base.formatting import format_count, format_list
+from meshkit_chaos.gate.decision.announcements import check_announcements
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun, Slot
 from meshkit_chaos.gate.decision.classification import Classified
 from meshkit_chaos.gate.decision.limits import completed_cleanly, is_borderline
@@ -98,7 +99,7 @@ def _check_slot(case: Case, slot: Slot, waivers: Waivers, *, may_be_stale: bool)
     elif not own:
         found = _explain_missing(case, slot)
     else:
-        found = _check_clock(case, slot) or _check_misses(case, slot, waivers) or _check_announced(case, slot)
+        found = _check_clock(case, slot) or _check_misses(case, slot, waivers) or check_announcements(case, slot)
         found = found or _check_newest(own[0], waivers)
         found = found or _check_age_and_count(case, slot, waivers, needed, may_be_stale=may_be_stale)
     if found is None:
@@ -173,19 +174,6 @@ def _check_misses(case: Case, slot: Slot, waivers: Waivers) -> Outcome | None:
             acceptable=acceptable,
         )
     return None
-
-
-def _check_announced(case: Case, slot: Slot) -> Outcome | None:
-    """A result that never reached the history may have been a failure."""
-    if (announcement := case.find_unanswered(slot)) is None:
-        return None
-    run = f"the run that was announced at {format_utc_minute(announcement.at)}"
-    if announcement.problem:
-        sentence = f"a result may be missing, because {announcement.problem}"
-    else:
-        sentence = f"{run}{f' ({announcement.ci_run})' * bool(announcement.ci_run)} has not stored its result"
-    notes = ("if an announced run is still in progress, wait for it; if its report job failed, run that job again",)
-    return Outcome(code="missing", rule=4, sentence=sentence, notes=notes)
 
 
 def _check_newest(newest: Classified, waivers: Waivers) -> Outcome | None:

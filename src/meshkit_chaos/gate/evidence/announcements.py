@@ -1,6 +1,8 @@
 """Announcements: what a pipeline was about to run for a commit. They show that a result is missing, and may be a failure."""
 
+from collections.abc import Collection, Iterator
 from pathlib import PurePosixPath
+from typing import Final
 
 import msgspec
 from msgspec import structs
@@ -8,12 +10,16 @@ from msgspec import structs
 from meshkit_chaos.base.clock import Clock, ulid_time
 from meshkit_chaos.base.errors import ChaosError
 from meshkit_chaos.gate.decision.evidence import Announcement
-from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.history.files.announcements import FOLDER, announced_commit_key, announcement_name, verify_announcement_file
 from meshkit_chaos.history.files.bundles import commit_key
 from meshkit_chaos.history.retry import HistoryAway
 from meshkit_chaos.history.stores.folder import Store
+from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import decode, encode
+
+_RECENT: Final = Duration.parse("10d")
+"""How long the announcements of other commits are read. Every pull covers this period."""
 
 
 def store_announcement(store: Store, announcement: Announcement, clock: Clock) -> None:
@@ -22,23 +28,44 @@ def store_announcement(store: Store, announcement: Announcement, clock: Clock) -
     store.add({announcement_name(data, announcement.commit, clock): data})
 
 
-def read_announcements(store: Store, subject: Subject, *, now: int) -> tuple[Announcement, ...]:
-    """Return the announcements of a build's commit until ``now``, newest first."""
-    commit = subject.full_hash or subject.commit
+def read_announcements(sources: Sources) -> tuple[Announcement, ...]:
+    """Return the announcements of a build's commits, and the recent ones of its content, newest first."""
+    if sources.store is None or not sources.candidates:
+        return ()
+    keys, now = set(map(commit_key, sources.commits)), sources.now
     try:
-        names = store.names(FOLDER) if commit else ()
+        found = [one for one in _read_files(sources.store, keys, since=now - _RECENT.ns) if one[1].at <= now]
     except HistoryAway as error:
-        return (Announcement(commit=commit, at=now, problem=f"the announcements cannot be read: {error.message}"),)
+        return (Announcement(commit="", at=now, problem=f"the announcements cannot be read: {error.message}"),)
     except ChaosError:  # a gate that may not list the store says so in a note
         return ()
-    key = commit_key(commit)
-    dated = sorted((ulid_time(PurePosixPath(name).name), name) for name in names if announced_commit_key(name) == key)
-    found = (_read_file(store, name, commit, at) for at, name in reversed(dated) if at <= now)
-    return tuple(announcement for announcement in found if subject.is_commit(announcement.commit))
+
+    def is_own(key: str, announcement: Announcement) -> bool:
+        names = filter(None, (announcement.commit, announcement.tree))  # the commit is gone after a squash
+        return any(map(sources.is_same_build, names)) if announcement.commit else sources.has_commit_key(key)
+
+    return tuple(announcement for key, announcement in found if is_own(key, announcement))
 
 
-def _read_file(store: Store, name: str, commit: str, at: int) -> Announcement:
-    try:
-        return structs.replace(decode(verify_announcement_file(name, store.read(name)), Announcement), at=at)
-    except (ChaosError, msgspec.MsgspecError, ValueError) as error:
-        return Announcement(commit=commit, at=at, problem=f"an announcement cannot be read: {error}")
+def store_report(store: Store, *, commit: str, ci_run: str, clock: Clock) -> None:
+    """Answer the newest announcement of a pipeline run. That of an earlier attempt stays open. Raises ChaosError."""
+    found = (one for _, one in _read_files(store, {commit_key(commit)}, since=clock.wall_ns() - _RECENT.ns))
+    for own in (one for one in found if one.ci_run == ci_run and (ci_run or one.commit == commit) and not one.answers):
+        store_announcement(store, structs.replace(own, id="", runs=(), problem="", answers=own.id), clock)
+        if not own.problem:
+            break
+
+
+def _read_files(store: Store, keys: Collection[str], *, since: int) -> Iterator[tuple[str, Announcement]]:
+    """Yield the announcements that are recent or have one of the commit keys, each with its key, newest first."""
+    for name in sorted(store.names(FOLDER), reverse=True):
+        ulid, key = PurePosixPath(name).name.partition("-")[0], announced_commit_key(name)
+        if key is None or (key not in keys and ulid_time(ulid) < since):
+            continue
+        try:
+            announcement = decode(verify_announcement_file(name, store.read(name)), Announcement)
+        except HistoryAway:
+            raise
+        except (ChaosError, msgspec.MsgspecError, ValueError) as error:
+            announcement = Announcement(commit="", at=0, problem=f"an announcement cannot be read: {error}")
+        yield key, structs.replace(announcement, id=ulid, at=ulid_time(ulid))

@@ -49,6 +49,9 @@ def _gather_build(sources: Sources) -> Build:
     due, tolerance = last_due_time(policy.nightly, now=now) if policy.nightly else None, CLOCK_TOLERANCE.ns
     sharded = {one.context.file for one in sources.candidates if one.context.shard}
     may_be_unmerged = bool(sources.policy_ref and sources.limits.base) and subject.full_hash not in ("", trunk)
+    announcements = read_announcements(sources)
+    announced = {one.commit for one in announcements if one.runs}
+    queries = (ResultQuery(subject={"commit": commit}, invalidated=True) for commit in announced)
     return Build(
         policy=policy,
         subject=subject,
@@ -63,7 +66,9 @@ def _gather_build(sources: Sources) -> Build:
         other_ids=sources.other_ids,
         candidates=sources.candidates,
         untracked_files=frozenset(file for file in sharded if not (git and git.was_ever_tracked(file))),
-        announcements=read_announcements(sources.store, subject, now=now) if sources.store and sources.candidates else (),
+        announcements=announcements,
+        announced_results=tuple(result for query in queries for result in sources.load_stored(query)),
+        voided=frozenset(one.id for one in announcements if sources.is_voided(one.id)),
         invocations_since_nightly=sources.reader.invocations(since=due - tolerance, before=now + tolerance) if due else (),
         module_results={module: _load_module_results(sources, module) for module in policy.exercised_within},
     )

@@ -111,7 +111,7 @@ def _plan_losses(
     actions = {name: "removed; repeat its `history invalidate`" if is_mark(name) else "removed" for name in sorted(damaged)}
     for name in filter(announced_commit_key, damaged):
         changes[emptied_announcement(name)] = b""
-        actions[name] = "emptied; its commit needs a later pass of every required scenario"
+        actions[name] = "emptied; its commit stays blocked until two people void it"
     ranks = {one.bundle: (one.rank, one.name) for one in files.read_records(files.known)}
     for bundle in sorted(files.known - ranks.keys()):
         if record := files.load_record(bundle):

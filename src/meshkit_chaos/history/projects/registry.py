@@ -23,6 +23,7 @@ from meshkit_chaos.history.projects.identity import (
     find_project_entry,
 )
 from meshkit_chaos.history.stores.folder import FileOrProblem, FileStore, Store, read_files, require_content
+from meshkit_chaos.history.stores.git import GitBranchStore
 from meshkit_chaos.slo.json_codec import decode, encode
 
 AREAS_DIRECTORY: Final = "projects"
@@ -202,6 +203,10 @@ class RemoteArea[StoreT: FileStore]:
 
     def holds(self, name: str, data: bytes) -> bool:
         return self._store.holds(self._prefix + name, data)
+
+    def deleted_names(self) -> frozenset[str]:
+        """Return the records and announcements that someone deleted, which only a git branch shows."""
+        return self._strip_prefix(self._store.deleted_names()) if isinstance(self._store, GitBranchStore) else frozenset()
 
     def _strip_prefix(self, names: frozenset[str]) -> frozenset[str]:
         """Keep the file names that are inside this project's directory of the shared store, with that prefix removed."""

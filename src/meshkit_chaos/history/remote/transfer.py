@@ -6,10 +6,12 @@ Damaged files are rejected by name while the rest is imported. Those that may hi
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import PurePosixPath
 from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.base.clock import ulid_time
 from meshkit_chaos.base.errors import ChaosError, HistoryProblem, PluginError
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.history.files.announcements import announced_commit_key
@@ -224,8 +226,22 @@ def pull(
     history.store.add({dropped_marker(theirs.dropped[name].name): b"" for name in (recorded - unknown) & theirs.dropped.keys()})
     if logs:
         importer.import_small_files(theirs.names & set(map(log_archive_name, importer.downloaded)))
-    write_pull_status(history.store, PullStatus(is_partial=is_partial, damage=tuple(importer.damage)))
+    write_pull_status(
+        history.store, PullStatus(is_partial=is_partial, damage=(*importer.damage, *_find_deletions(importer, pruned)))
+    )
     return TransferReport.count(importer.added, importer.rejected)
+
+
+def _find_deletions(importer: _Importer, pruned: Collection[str]) -> Iterator[Damage]:
+    """Yield the evidence that a commit deleted from the remote, unless either side still has it."""
+    theirs, ours = importer.theirs, importer.ours
+    deleted = theirs.store.deleted_names() if isinstance(theirs.store, GitBranchStore | RemoteArea) else frozenset[str]()
+    for name in sorted(deleted - ours.names):
+        why = f"a commit of {theirs.store.where} deleted {name}"
+        if (record := parse_record_name(name)) and record.bundle not in theirs.known and record.invocation not in pruned:
+            yield Damage(why, record.commit)
+        elif commit := announced_commit_key(name):
+            yield Damage(why, commit)
 
 
 def _is_needed(name: str, partial: PartialPull | None, commits: Collection[str]) -> bool:
@@ -236,7 +252,7 @@ def _is_needed(name: str, partial: PartialPull | None, commits: Collection[str])
     if (at := decided_at(name)) is not None:
         return at >= since or used_override(name)
     if commit := announced_commit_key(name):
-        return not since or commit in commits
+        return commit in commits or ulid_time(PurePosixPath(name).name) >= since
     return is_mark(name) or bool(parse_lost_marker(name))
 
 

@@ -207,6 +207,10 @@ _PARTIAL_CLONE_CONFIG: Final = {
 _FETCH_BLOBS: Final = ("-c", "fetch.negotiationAlgorithm=noop", "fetch", "--quiet", "--no-tags", "--stdin", "there")
 """Negotiation is off, because a server assumes that a client with a commit also has that commit's blobs."""
 _ALL_COMMITS: Final = "--depth=2147483647"
+_DEPTHS: Final = ("--depth=16", "--depth=256", "--depth=4096", _ALL_COMMITS)
+_COMPLETE: Final = "Complete-Tree"
+"""The trailer that names a commit's own tree if that lacks no evidence which an earlier commit had."""
+_EVIDENCE: Final = re.compile(r"(^|/)(records|announcements)/")
 _MAX_LOCKED_PUSHES: Final = 20
 """The number of pushes in a row that may find the branch locked, although it does not move."""
 _LONGEST_PAUSE_MS: Final = 2000
@@ -237,6 +241,7 @@ class GitBranchStore:
         self._contents: BareRepository | None = None
         self._tip: str | None = None
         self._known: dict[str, str] | None = None
+        self._deleted: frozenset[str] | None = None
 
     def names(self) -> frozenset[str]:
         """Fetch the branch and return the names of its history files."""
@@ -300,6 +305,7 @@ class GitBranchStore:
             commit = self._commit(changes, f"{verb} {format_count(len(changes), 'history file')}")
             if not (error := self._git.try_run("push", "--quiet", "there", f"{commit}:refs/heads/{self._branch}")):
                 self._git.run("update-ref", _LOCAL_REF, commit)
+                self._deleted = self.deleted_names().difference(changes)
                 self._tip, self._known = commit, {name: blob for name, blob in {**known, **changes}.items() if blob}
                 break
             locked = locked + 1 if self._remote_tip() == self._tip else 0
@@ -316,15 +322,43 @@ class GitBranchStore:
         if self._tip is None:
             return
         self._fetch(self._git, "there", _ALL_COMMITS, "--filter=blob:none")
-        log = ("log", "--raw", "--no-abbrev", "--no-renames", "--diff-filter=MD", "--format=%ae", _LOCAL_REF)
+        versions = self._list_changes_by_others(_LOCAL_REF)
+        git = self._repository_with({blob for _, blob in versions}, depth=_ALL_COMMITS)
+        yield from ((name, git.read_blobs([blob])[blob]) for name, blob in versions)
+
+    def deleted_names(self) -> frozenset[str]:
+        """Return the records and announcements that someone deleted. Only the commits since a complete one are fetched."""
+        known = self._refresh() if self._known is None else self._known
+        if self._deleted is None:
+            commits = self._fetch_unchecked_commits() if self._tip else ""
+            changed = self._list_changes_by_others(commits) if commits else ()
+            self._deleted = frozenset(name for name, _ in changed if _EVIDENCE.search(name))
+        return self._deleted.difference(known)
+
+    def _fetch_unchecked_commits(self) -> str:
+        """Fetch the commits after the newest complete one, and return them as a range. It is empty if there are none."""
+        tip = str(self._tip)
+        log = ("log", "--first-parent", f"--format=%H %T %(trailers:key={_COMPLETE},valueonly,separator=%x20)", tip)
+        for depth in ("", *_DEPTHS):
+            if depth:
+                self._fetch(self._git, "there", depth, "--filter=blob:none")
+            commits = map(str.split, self._git.run(*log).decode("utf-8", "replace").splitlines())
+            if complete := next((words[0] for words in commits if words[2:] and words[1] == words[2]), ""):
+                return "" if complete == tip else f"{complete}..{tip}"
+            if self._git.run_for_text("rev-parse", "--is-shallow-repository") == "false":
+                break
+        return tip
+
+    def _list_changes_by_others(self, commits: str) -> list[tuple[str, str]]:
+        """Return the name and the earlier blob of each file that another program replaced or deleted, newest first."""
+        log = ("log", "-m", "--raw", "--no-abbrev", "--no-renames", "--diff-filter=MD", "--format=%ae", commits)
         author, versions = "", []
         for line in filter(None, self._git.run(*log).decode("utf-8", "replace").splitlines()):
             if not line.startswith(":"):
                 author = line
             elif author != AUTHOR_EMAIL and is_safe_name(name := line.partition("\t")[2]):
                 versions.append((name, line.split()[2]))
-        git = self._repository_with({blob for _, blob in versions}, depth=_ALL_COMMITS)
-        yield from ((name, git.read_blobs([blob])[blob]) for name, blob in versions)
+        return versions
 
     def _refresh(self) -> dict[str, str]:
         """Fetch the branch's file names if the branch has moved, and return the blob id of each history file by name."""
@@ -332,7 +366,7 @@ class GitBranchStore:
         if self._known is None or tip != self._tip:
             tip = tip and self._fetch(self._git, "there", "--depth=1", "--filter=blob:none")
             self._known = self._list_fetched_files() if tip else {}
-            self._tip = tip
+            self._tip, self._deleted = tip, None
         return self._known
 
     def _remote_tip(self) -> str | None:
@@ -387,4 +421,6 @@ class GitBranchStore:
             "update-index", "--add", "--index-info", data="".join(f"{one}\t{name}\n" for one, name in entries).encode()
         )
         tree = self._git.run_for_text("write-tree", "--missing-ok")
+        if self.deleted_names() <= files.keys():
+            message += f"\n\n{_COMPLETE}: {tree}"
         return self._git.run_for_text("commit-tree", tree, *(["-p", self._tip] if self._tip else []), "-m", message)
