@@ -185,11 +185,11 @@ def check_gate(
         overrides_ref=overrides_ref,
         signers=_optional_path(allowed_signers),
         log=_optional_path(log or os.environ.get("MESHKIT_CHAOS_GATE_LOG") or None),
-    )
+    ).with_default_refs(policy := _required_path("policy", policy))
     build = Subject(pairs=_stringify_values(subject), members={}, digests=tuple(file_sha256(Path(file)) for file in files))
     store = _optional_str(artifacts) or os.environ.get("MESHKIT_CHAOS_ARTIFACTS") or None
-    rules = read_policy(_required_path("policy", policy), policy_ref)
-    with reading_project_at(policy_ref):
+    rules = read_policy(policy, gate.policy_ref)
+    with reading_project_at(gate.policy_ref):
         remote = "" if history or os.environ.get(HISTORY_VARIABLE) else find_shared_history(current_project())
         location = _resolve_history_location(history)
         decision = check_release(gate, rules, build, history=location, artifacts=store, remote=remote)

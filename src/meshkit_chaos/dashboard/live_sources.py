@@ -102,6 +102,7 @@ def build_sources(
     ``runs`` is the directory of runs in progress. ``files`` is set if evidence files are stored next to the pages.
     """
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
+    gate = gate.with_default_refs(policy)
     given = {
         "--policy": policy,
         "--policy-ref": policy_ref,
@@ -115,7 +116,7 @@ def build_sources(
         reader=RenamingReader(CachedReader(overview)),
         settings=DashboardSettings(
             project=project,
-            policy=read_policy(policy, policy_ref) if policy else None,
+            policy=read_policy(policy, gate.policy_ref) if policy else None,
             compare=compare,
             served=served,
             files=files,

@@ -21,7 +21,7 @@ from meshkit_chaos.gate.decision.voids import find_voided
 from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.commits import differs_only_in, full_hash, with_full_hashes
 from meshkit_chaos.gate.evidence.damage import HistoryCheck
-from meshkit_chaos.gate.evidence.sources import Sources, open_sources
+from meshkit_chaos.gate.evidence.sources import MAX_OLD_FAILURES, Sources, open_sources
 from meshkit_chaos.gate.log.audit import GateLog, VerifiedLog, verify_log
 from meshkit_chaos.gate.log.stored import store_decision, stored_overrides
 from meshkit_chaos.gate.model import Decision
@@ -29,7 +29,7 @@ from meshkit_chaos.gate.overrides.model import Overrides
 from meshkit_chaos.gate.overrides.renewals import snapshots_from_log
 from meshkit_chaos.gate.overrides.signatures import check_signatures
 from meshkit_chaos.gate.policy.model import Policy
-from meshkit_chaos.gate.reading import read_overrides_at, with_review_status
+from meshkit_chaos.gate.reading import find_trusted_ref, read_overrides_at, with_review_status
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.opening import open_history
@@ -40,8 +40,10 @@ from meshkit_chaos.history.stores.folder import Store
 from meshkit_chaos.scenario.input_files import OVERRIDES
 from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, ProjectSettings, is_remote
 from meshkit_chaos.slo.json_codec import to_plain_data
+lazy from meshkit_chaos.history.maintenance.verification import refresh_verdicts
 lazy from meshkit_chaos.history.projects.registry import projects_in_index
 lazy from meshkit_chaos.history.store import History
+lazy from meshkit_chaos.report.files import render_reports
 
 _RECENT_INVOCATIONS: Final = 50
 """How many of another project's newest invocations have their commits looked up in this repository."""
@@ -113,7 +115,7 @@ def deployed_digests(result: PastScenario) -> set[str]:
 
 
 _WORKING_TREE_NOTE: Final = (
-    "the policy was read from the working tree; pass --policy-ref so that a commit cannot change its own policy"
+    "the policy was read from the working tree; push it, or pass --policy-ref, so that a commit cannot change its own policy"
 )
 
 
@@ -130,6 +132,13 @@ class Gate(Struct, frozen=True, kw_only=True):
     log: Path | None = None
     accepts_partial: bool = False
     """Whether to decide on a build whose bundles were not pulled. That is enough for a page, but not for a release."""
+
+    def with_default_refs(self, policy: Path | None) -> Gate:
+        """Return the gate that, without a ``policy_ref``, reads its files from the default branch of ``origin``."""
+        if self.policy_ref or policy is None or not (ref := find_trusted_ref(policy)):
+            return self
+        has_overrides = self.overrides is None or find_trusted_ref(self.overrides)
+        return structs.replace(self, policy_ref=ref, overrides_ref=self.overrides_ref or (ref if has_overrides else None))
 
     def load_overrides_file(self) -> Overrides:
         """Read the overrides file. Raises UsageError, and DocumentError with all problems."""
@@ -242,6 +251,7 @@ def check_release(
         sources = open_sources(opened, opened, policy, subject, now=SystemClock().wall_ns(), ref=gate.policy_ref)
         if remote and sources.subject.same_content and not read_pull_status(opened.store).failure:
             problem = problem or pull_shared_history(remote, opened, policy, subject, sources.commits)
+        outdated = "" if remote and is_pulled else _refresh_verdicts(opened, sources)  # a pull evaluates what it downloads
         decision = gate.decide(opened, opened, policy, subject, SystemClock().wall_ns(), file)
         if tested and decision.open and not subject.digests:
             raise CannotRun(
@@ -250,9 +260,22 @@ def check_release(
             )
         if problem:
             decision = close_decision(decision, problem, "make sure that `meshkit-chaos history pull` works, and try again")
+        if outdated:
+            decision = close_decision(decision, outdated, "run `meshkit-chaos history rebuild` with write access")
         decision = structs.replace(decision, ci_run=ci_run_url(os.environ), project=detect_project())
         try_store_decision(opened.store, decision)
     return _append_to_log(decision, gate.log)
+
+
+def _refresh_verdicts(history: History, sources: Sources) -> str:
+    """Evaluate the build's results again, because another version may have indexed them. Return why that failed, or else ""."""
+    failures = sources.load(ResultQuery(verdicts=("fail",), invalidated=True, newest=MAX_OLD_FAILURES))
+    incomplete = (failure for failure in failures if not all(run.details for run in failure.runs))
+    try:
+        refresh_verdicts(history, {result.invocation for result in (*sources.candidates, *incomplete)}, render_reports)
+    except ChaosError as error:
+        return f"the index has verdicts of another version, and cannot be updated: {error.message}"
+    return ""
 
 
 def try_store_decision(store: Store, decision: Decision) -> None:

@@ -8,9 +8,10 @@ lazy import msgspec
 lazy from msgspec import structs
 
 from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.base.git import find_origin_default, read_committed_file
 from meshkit_chaos.history.projects.identity import Project, area_of
 from meshkit_chaos.scenario.input_files import OVERRIDES, build_document_error, read_document
-from meshkit_chaos.scenario.project.lookup import find_project_of_policy
+from meshkit_chaos.scenario.project.lookup import find_project, find_project_of_policy
 lazy from meshkit_chaos.gate.evidence.branches import find_policy_branch
 lazy from meshkit_chaos.gate.evidence.commits import read_file_at_ref
 lazy from meshkit_chaos.gate.log.audit import verify_log
@@ -28,6 +29,14 @@ lazy from meshkit_chaos.gate.policy.model import Policy
 lazy from meshkit_chaos.slo.json_codec import convert, decode
 
 _MINIMAL_POLICY: Final = '{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}'
+
+
+def find_trusted_ref(file: Path | None) -> str | None:
+    """Return the default branch of ``origin`` if it has a file, which by default is the policy of the project there."""
+    if not (ref := find_origin_default(file.parent if file else Path())):
+        return None
+    file = file or find_project(Path(), ref).policy_file
+    return ref if read_committed_file(file.parent, ref, f"./{file.name}") is not None else None
 
 
 def read_policy(file: Path, ref: str | None) -> Policy:

@@ -10,9 +10,10 @@ from tests.support.gate.gate_commands import (
     blocking_codes,
     follow_advice,
     gate_decision,
+    imported_ci_run,
     imported_run,
 )
-from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.git_repository import commit_and_push, commit_fix, git, start_repository
 from tests.support.gate.sample_project import FAST, MESH, POLICY, SLOW, write_scenarios
 from tests.support.run.in_process_cli import command
 
@@ -121,9 +122,10 @@ def test_a_failed_night_of_main_counts(tmp_path, monkeypatch, subject, then):
     second = ", {id: other, scenarios: [a]}" * (then == "a second requirement")
     Path("chaos-gate.yaml").write_text(POLICY.replace("]}]", f"], {NO_FAILED_NIGHT.strip()}}}{second}]"))
     Path("slow.yaml").write_text(MESH % SLOW)
+    monkeypatch.setenv("CI", "true")
     command("run", "--env", "slow.yaml", "--out", "results/bad", "--subject", "commit=HEAD", *subject)
     command("history", "import", "results/bad")
-    commit_and_push()
+    commit_fix()
     assert gate_decision()["items"][0]["commands"][0].endswith("--subject branch=main")
     imported_run()
     if then == "prune":
@@ -138,7 +140,7 @@ def test_a_failed_night_follows_renames_without_a_run(tmp_path, monkeypatch, ren
     """A failed nightly run still blocks after several renames, although only git knows the intermediate ids."""
     start_repository(tmp_path, monkeypatch, NO_FAILED_NIGHT)
     Path("slow.yaml").write_text(MESH % SLOW)
-    imported_run("--env", "slow.yaml")
+    imported_ci_run("--env", "slow.yaml")
     for old, new in pairwise(("a", *renames)):
         write_scenarios(new, more=f"    was: {old}\n" * (old != new))
         commit_and_push()
@@ -152,7 +154,7 @@ def test_failure_under_a_short_hash_still_blocks(tmp_path, monkeypatch, digits):
     """A failure that was recorded under an abbreviated hash is not hidden by a passing retry under the full hash."""
     build = start_repository(tmp_path, monkeypatch)
     Path("slow.yaml").write_text(MESH % SLOW)
-    imported_run("--env", "slow.yaml", commit=build[:digits])
+    imported_ci_run("--env", "slow.yaml", commit=build[:digits])
     imported_run()
     assert blocking_codes() == {"a": "failed"}
 

@@ -91,16 +91,14 @@ def test_a_known_failure_does_not_end_the_repeats() -> None:
     assert len(list(Path("results").glob("*/runs/*/*/verdict.json"))) == 2
 
 
-def test_a_result_that_an_earlier_version_indexed_blocks_until_the_index_is_rebuilt() -> None:
-    """Without the run's other checks in the index, the gate cannot tell that only the known objective failed."""
+def test_a_result_that_an_earlier_version_indexed_is_evaluated_again() -> None:
+    """That index lacks the run's other checks, which show that only the known objective failed."""
     commit = commit_files(LEADER_POLICY + KNOWN, SLOW)
     run_and_decide(commit)
     with closing(sqlite3.connect(next(Path("chaos-history").glob("*.sqlite")))) as index:
         index.executescript("DELETE FROM run_details")
-    checked = run_gate_check(subject=commit)
-    assert (checked.code, "history rebuild" in checked.out) == (1, True)
-    assert command("history", "rebuild").code == 0
     assert run_gate_check(subject=commit).code == 0
+    assert command("history", "verify").code == 0
 
 
 @pytest.mark.parametrize(("edit", "expected"), [("", 0), ("rejoin: 100ms", 2)])

@@ -11,6 +11,7 @@ from tests.support.gate.gate_commands import (
     blocking_codes,
     follow_advice,
     gate_decision,
+    imported_ci_run,
     imported_run,
     merge_suggested_override,
 )
@@ -35,7 +36,7 @@ def test_a_timing_dependent_failure_is_merged_with_its_branch(tmp_path, monkeypa
     Path("bug").write_text("1")
     commit_and_push()
     Path("mesh.yaml").write_text(MESH % SLOW)
-    imported_run("--spread", "3s", branch="pr")
+    imported_ci_run("--spread", "3s", branch="pr")
     Path("mesh.yaml").write_text(MESH % FAST)
     Path("notes").write_text("1")
     commit_and_push()

@@ -154,7 +154,7 @@ def test_variables_of_another_build_become_placeholders():
     Path("mesh.yaml").write_text(MESH % FAST + "vars: {binary: meshd}\n")
     commit_and_push()
     imported_run("--var", "binary=builds/1/meshd", "--subject", "trigger=nightly")
-    commit_and_push()
+    commit_fix()
     assert "--var 'binary=…'" in gate_decision()["items"][0]["commands"][0]
     assert command("run", "--var", "binary=…").code == 4
 
@@ -213,7 +213,7 @@ def test_the_thread_of_an_untested_feature_branch_ends():
     """The first decision has no result that names the branch."""
     imported_run()
     git("checkout", "-q", "-b", "hotfix")
-    build = commit_and_push()
+    build = commit_fix()
     (blocked,) = check_and_notify(build)
     imported_run(branch="hotfix")
     assert [(one.occasion, one.thread) for one in check_and_notify(build)] == [("gate-opened", blocked.thread)]

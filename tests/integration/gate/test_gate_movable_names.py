@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.gate.gate_commands import APPROVAL_OPTIONS, blocking_codes, gate_decision, imported_run
-from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.git_repository import commit_and_push, commit_fix, git, start_repository
 from tests.support.gate.sample_project import FAST, MESH, SLOW
 from tests.support.run.in_process_cli import command
 
@@ -27,7 +27,7 @@ def test_a_ref_is_stored_as_its_hash(tmp_path, monkeypatch, name):
         git("tag", *words)
     imported_run(commit=name)
     assert stored_subject()["commit"] == first
-    commit_and_push()
+    commit_fix()
     for words in tags:
         git("tag", "-f", *words)
     assert (gate_decision(first)["open"], gate_decision(name)["open"]) == (True, False)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.gate.gate_commands import blocking_codes, gate_decision
-from tests.support.gate.git_repository import commit_and_push, start_repository
+from tests.support.gate.git_repository import commit_and_push, commit_fix, start_repository
 from tests.support.gate.sample_project import FAST, MESH
 from tests.support.run.in_process_cli import command
 
@@ -71,7 +71,7 @@ def test_advice_works_in_the_gate_directory(repository, directory, options):
     """The command that the gate suggests for the next build runs where the gate ran, without the earlier run's checkout."""
     run_and_import(repository, directory, options, commit_and_push())
     shutil.rmtree(repository.parent / "copy")
-    commit_and_push()
+    commit_fix()
     (line,) = (one for one in gate_decision()["items"][0]["commands"] if one.startswith("meshkit-chaos run"))
     assert str(repository.parent) not in line
     assert command(*line.split(" && ")[0].split()[1:]).code == 0, line

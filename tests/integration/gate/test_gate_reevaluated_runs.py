@@ -9,7 +9,7 @@ from tests.support.gate.gate_commands import (
     gate_decision,
     imported_run,
 )
-from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.git_repository import commit_all, commit_and_push, git, start_repository
 from tests.support.run.in_process_cli import command
 
 
@@ -27,7 +27,8 @@ def test_the_advice_for_an_unmerged_commit_names_a_branch(tmp_path, monkeypatch,
     start_repository(tmp_path, monkeypatch)
     imported_run()
     git("checkout", "-q", *checkout)
-    git("commit", "-q", "--allow-empty", "-m", "change")
+    Path("code").write_text("changed")
+    commit_all("Change")
     assert "branch=unmerged" in gate_decision()["items"][0]["commands"][0].split()
 
 

@@ -4,7 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_commands import APPROVAL_OPTIONS, blocking_codes, follow_advice, gate_decision, imported_run
+from tests.support.gate.gate_commands import (
+    APPROVAL_OPTIONS,
+    blocking_codes,
+    follow_advice,
+    gate_decision,
+    imported_ci_run,
+    imported_run,
+)
 from tests.support.gate.git_repository import commit_and_push, git, start_repository
 from tests.support.gate.sample_project import LAX, MESH, POLICY, SLOW, write_scenarios
 from tests.support.run.in_process_cli import command
@@ -112,7 +119,7 @@ def test_a_renamed_repository_does_not_lose_its_failures(tmp_path, monkeypatch, 
     start_repository(tmp_path, monkeypatch)
     git("config", "remote.origin.url", "https://git.invalid/team/old.git")
     Path("slow.yaml").write_text(MESH % SLOW)
-    imported_run("--env", "slow.yaml")
+    imported_ci_run("--env", "slow.yaml")
     git("config", "remote.origin.url", "https://git.invalid/team/new.git")
     imported_run()
     ended = command("gate", "check", "--subject", "commit=HEAD")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_commands import blocking_codes, gate_decision, imported_run
+from tests.support.gate.gate_commands import blocking_codes, gate_decision, imported_ci_run, imported_run
 from tests.support.gate.git_repository import commit_and_push, git, start_repository
 from tests.support.gate.sample_project import MESH, SLOW
 from tests.support.run.in_process_cli import command
@@ -63,7 +63,7 @@ def test_the_gate_pulls_the_shared_history_first(tmp_path, monkeypatch):
     with monkeypatch.context() as teammate:
         teammate.setenv("MESHKIT_CHAOS_HISTORY", str(tmp_path / "state/theirs"))
         write("mesh.yaml", MESH % SLOW)
-        imported_run()
+        imported_ci_run()
         assert command("history", "push", "git:origin#chaos-history").code == 0
     local = ("--policy-ref", "origin/main", "--history", "chaos-history")
     assert gate_decision(refs=local)["open"]

@@ -5,7 +5,7 @@ from itertools import permutations
 import pytest
 from msgspec import structs
 
-from tests.support.gate.gate_builders import make_overrides, make_policy, make_result, make_run
+from tests.support.gate.gate_builders import make_overrides, make_policy, make_result, make_run, make_voids
 from tests.support.gate.override_texts import OVERRIDE_TEMPLATE
 from tests.support.gate.regression_builders import (
     CLOSED,
@@ -76,11 +76,16 @@ def test_a_comparison_counts_borderline_runs(invalidated):
     assert any("median at least 4.9 s" in comparison.sentence for comparison in item.comparisons)
 
 
-def test_invalidating_an_aborted_run_keeps_the_borderline_runs_beside_it():
-    """The gate advises that invalidation itself."""
+def test_voiding_an_aborted_run_keeps_the_borderline_runs_beside_it():
+    """The gate advises that itself."""
     result = borderline(5, 5100, 6)
-    result = structs.replace(result, runs=(*result.runs, make_run("inconclusive", 9, invalidated="aborted")))
-    assert decide(result, candidate_result(960, 1010, 1040), RELEASE)[1].code == "regression"
+    results = (
+        structs.replace(result, runs=(*result.runs, make_run("inconclusive", 9))),
+        candidate_result(960, 1010, 1040),
+        RELEASE,
+    )
+    assert "history invalidate R9 " in decide(*results)[1].commands[0]
+    assert compare_results(*results, rules=CLOSED, file=make_voids("R9"))[1].code == "regression"
 
 
 def test_an_interrupted_result_is_still_a_baseline():

@@ -3,7 +3,6 @@
 import re
 import shlex
 from itertools import pairwise
-from types import SimpleNamespace
 
 import pytest
 from msgspec import structs
@@ -52,7 +51,7 @@ def policy(select="scenarios: [a]", match="commit", more=""):
     return make_policy(f"version: 1\nmatch: {match}\nrequirements: [{{id: all, {select}}}]\n{more}")
 
 
-def check(rules, *results, limit=5, lax=(), subject=SUBJECT, overrides=None, environment=None, findings=()):
+def check(rules, *results, limit=5, lax=(), subject=SUBJECT, overrides=None, environment=None, cause=""):
     """Decide as if main defined the scenario ``a``, which was ``old``. The results in ``lax`` ran with a higher limit."""
     required = scenario("a", limit)
     records = {
@@ -64,8 +63,14 @@ def check(rules, *results, limit=5, lax=(), subject=SUBJECT, overrides=None, env
         for one in results
     }
     defined = DefinedScenario(scenario=required, file=FILE, commit="", was="old", where="on main")
-    lookups = Records(records.get, lambda *_: {"R1": SimpleNamespace(findings=findings)})
-    return make_decision(make_history(*results), rules, overrides, subject, records=lookups, defined=(defined,))
+    details = RunDetails(checks="fail", cause=cause) if cause else None
+    stored = (
+        structs.replace(
+            one, runs=tuple(structs.replace(run, details=details) if run.verdict == "fail" else run for run in one.runs)
+        )
+        for one in results
+    )
+    return make_decision(make_history(*stored), rules, overrides, subject, records=Records(records.get), defined=(defined,))
 
 
 @pytest.mark.parametrize(
@@ -206,30 +211,26 @@ def test_note_names_failures_that_the_policy_does_not_select(match, failure, nam
     assert re.findall(r"ignored a failure of (\w+)", str(decision.notes)) == named
 
 
-OTHER_FAILURES = [
-    Finding(about="environment", id="verify-whole", verdict="fail", sentence="whole had not recovered after the rollback"),
-    Finding(about="outcome", id="member-died", verdict="fail", sentence="node-2 crashed"),
-]
+CAUSE = "node-2 crashed"
 
 
-@pytest.mark.parametrize("cause", OTHER_FAILURES, ids=lambda one: one.id)
 @pytest.mark.parametrize("seconds", [1, 8])
 @pytest.mark.parametrize("changes", [{}, {"invalidated": "noise"}])
-def test_an_accepted_time_does_not_cover_another_failure_of_the_run(cause, seconds, changes):
+def test_an_accepted_time_does_not_cover_another_failure_of_the_run(seconds, changes):
     """The gate names that failure, and suggests the kind of override that accepts it."""
     results = result("fail", 2, runs=(make_run("fail", time=(seconds * SECOND,) * 2, **changes),)), result("pass", 1)
     by_time = OVERRIDE.replace("scenario: old", "scenario: a")
-    decision = check(policy(), *results, findings=(cause,), overrides=make_overrides(by_time))
+    decision = check(policy(), *results, cause=CAUSE, overrides=make_overrides(by_time))
     (item,) = decision.items
-    assert (decision.exit_code, cause.sentence in item.sentence, "--failing-runs" in item.commands[0]) == (1, True, True)
+    assert (decision.exit_code, CAUSE in item.sentence, "--failing-runs" in item.commands[0]) == (1, True, True)
     by_count = make_overrides(by_time.replace("within: 9s", "failing_runs: 1"))
-    assert check(policy(), *results, findings=(cause,), overrides=by_count).open
+    assert check(policy(), *results, cause=CAUSE, overrides=by_count).open
     assert check(policy(), *results, overrides=make_overrides(by_time)).open == (seconds == 8)
 
 
-@pytest.mark.parametrize(("findings", "exit_code"), [((), 0), *(((one,), 1) for one in OTHER_FAILURES)])
+@pytest.mark.parametrize(("cause", "exit_code"), [("", 0), (CAUSE, 1)])
 @pytest.mark.parametrize("match", ["digest", "commit"])
-def test_a_higher_limit_does_not_cover_another_failure_of_the_run(findings, exit_code, match):
+def test_a_higher_limit_does_not_cover_another_failure_of_the_run(cause, exit_code, match):
     """Another commit missed its limit of 5 s, with the same binaries or at a random offset. The limit is now 9 s."""
     runs = (make_run("fail", moment=1, spread=SECOND) if match == "commit" else make_run("fail"),)
     passed = make_run("pass")

@@ -19,6 +19,7 @@ from tests.support.gate.gate_builders import (
     make_policy,
     make_result,
     make_run,
+    make_voids,
 )
 from tests.support.gate.override_texts import override_entry, overrides_yaml
 
@@ -129,34 +130,23 @@ def test_future_result_does_not_count_as_exercising_a_module() -> None:
     assert "not-exercised" in {item.code for item in stale.items}
 
 
-def test_future_result_blocks_until_it_is_invalidated(golden) -> None:
-    """A result from a clock that was ahead is reported with the ``history invalidate`` command that lets the gate open."""
-    ahead, later = make_result("pass", hours=-48, runs=(make_run("pass", prefix="AHEAD"),)), make_result("pass", hours=1)
+def test_future_result_blocks_until_it_is_voided(golden) -> None:
+    """A result from a clock that was ahead is reported with the command that lets the gate open."""
+    ahead, later = make_result("pass", hours=-48), make_result("pass", hours=1)
     item = make_decision(make_history(ahead, later)).items[0]
-    assert item.code == "stale"
-    assert item.sentence == golden
-    assert item.remedy == golden
-    assert item.remedy.endswith("meshkit-chaos history invalidate AHEAD1 --reason 'the clock was ahead'")
-    invalidated = make_result("pass", hours=-48, runs=(make_run("pass", prefix="AHEAD", invalidated="the clock was ahead"),))
-    assert make_decision(make_history(invalidated, later)).open
+    assert (item.code, item.sentence) == ("stale", golden)
+    assert f"history invalidate {ahead.invocation} " in item.commands[0]
+    assert make_decision(make_history(ahead, later), file=make_voids(ahead.invocation)).open
 
 
-def test_invalidated_failure_still_needs_an_override(golden) -> None:
+def test_invalidated_failure_still_needs_an_override() -> None:
     """One person cannot clear a failure by invalidating it. The decision mentions this and suggests the override command."""
     invalidated = make_result("fail", hours=2, runs=(make_run("fail", invalidated="the lab lost a disk"),))
     decision = make_decision(make_history(invalidated, make_result("pass", hours=1)))
     assert (decision.exit_code, decision.items[0].code) == (1, "failed")
-    assert decision.items[0].sentence == golden
+    assert any("still counts" in note for note in decision.items[0].notes)
     command = "gate override leader-killed converge-one-leader --within 10s --subject commit=c0ffee"
     assert command in decision.items[0].remedy
-
-
-def test_invalidated_invalid_result_is_noted_but_does_not_block() -> None:
-    """An open gate lists the build's results that were marked as invalid, with the reasons."""
-    invalidated = make_result("invalid", hours=2, runs=(make_run("invalid", invalidated="the lab lost a disk"),))
-    decision = make_decision(make_history(invalidated, make_result("pass", hours=1)))
-    assert decision.open
-    assert any("the lab lost a disk" in note for note in decision.items[0].notes)
 
 
 def test_a_failure_that_was_pruned_still_counts(golden) -> None:
@@ -214,7 +204,7 @@ RENAMED_POLICY = COMMIT_POLICY.replace(b"leader-killed", b"leader-lost")
         (make_result("fail", hours=30), "under the id leader-killed, converge-one-leader"),
         (
             make_result("fail", hours=30, runs=(make_run("fail", invalidated="typo"),)),
-            "under the id leader-killed, marked invalid without",
+            "under the id leader-killed, converge-one-leader",
         ),
         (
             result_with_binary("002471e", "fail", "aaa", hours=30),

@@ -62,7 +62,7 @@ gate_command.add_command(revoke_command)
 @gate_command.command(
     "check",
     epilog="Example: meshkit-chaos gate check --subject version=1.4.2 --subject commit=9fceb02d --digest ./meshd "
-    "--overrides-ref origin/main --log chaos-gate.log.jsonl",
+    "--log chaos-gate.log.jsonl",
 )
 @POLICY_OPTION
 @POLICY_REF
@@ -75,7 +75,8 @@ gate_command.add_command(revoke_command)
 @click.option(
     "--overrides-ref",
     metavar="REF",
-    help="Read the overrides from this git ref, normally the protected branch. Without this option, overrides are rejected.",
+    help="Read the overrides from this git ref, normally the protected branch. Overrides from the working tree are rejected.  "
+    "[default: without --policy-ref, the default branch of origin]",
 )
 @SIGNERS
 @add_history_options
@@ -119,8 +120,9 @@ def check_command(
     missing, too old or for another build, or if the policy requires nothing. Exits with code 4 if the policy is missing or
     invalid.
     """
-    rules = read_policy(policy, policy_ref)
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
+    gate = gate.with_default_refs(policy)
+    rules = read_policy(policy, gate.policy_ref)
     tested = TESTED in digests and not Path(TESTED).is_file()
     subject = parse_subject(stated, tuple(digest for digest in digests if not tested or digest != TESTED))
     remote = "" if is_given(click.get_current_context(), "history") else find_shared_history(current_project())

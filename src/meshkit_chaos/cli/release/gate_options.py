@@ -10,14 +10,22 @@ from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.cli.options import parse_key_values, trust_ref
 from meshkit_chaos.gate.check import file_sha256
 from meshkit_chaos.gate.evidence.commits import pin_subject
+from meshkit_chaos.gate.reading import find_trusted_ref
 from meshkit_chaos.gate.subject import Subject
+
+
+def _trust_ref_or_origin(context: click.Context, parameter: click.Parameter, ref: str | None) -> str | None:
+    trust_ref(context, parameter, ref if ref or context.resilient_parsing else find_trusted_ref(None))
+    return ref
+
 
 POLICY_REF = click.option(
     "--policy-ref",
     metavar="REF",
     is_eager=True,
-    callback=trust_ref,
-    help="Read the policy and the project file from this git ref, such as origin/main.",
+    callback=_trust_ref_or_origin,
+    help="Read the policy and the project file from this git ref.  [default: the default branch of origin, if it has the "
+    "policy]",
 )
 SIGNERS = click.option(
     "--allowed-signers",

@@ -36,8 +36,8 @@ _OVERRIDES = click.option(
 _OVERRIDES_REF = click.option(
     "--overrides-ref",
     metavar="REF",
-    help="Read the overrides from this git ref, normally the protected branch. Without this option, overrides are shown but "
-    "not applied.",
+    help="Read the overrides from this git ref, normally the protected branch. Overrides from the working tree are shown "
+    "but not applied.  [default: without --policy-ref, the default branch of origin]",
 )
 _COMPARE_URL = click.option(
     "--compare-url",

@@ -28,6 +28,7 @@ _OVERRIDE_NIGHTS: Final = 7
 """The default lifetime of an override. A suggested number of failed runs allows for that many more nights."""
 _PLACEHOLDER: Final = "…"
 _FIX: Final = "fix it and test the new build"
+_IMPORT: Final = "import the results with `meshkit-chaos history import chaos-results/*`"
 
 
 def advise(
@@ -65,14 +66,14 @@ def _describe_reruns(case: Case, outcome: Outcome, commands: Sequence[str]) -> s
             return "run it in a real environment; or, to try the gate out, set `simulated: accepted` in the policy"
         if about.result.environment_class.startswith(f"{wanted}-"):
             return f"write `environment_class: {wanted}-*` in the policy, because every class ends in a hash"
-        return f"run it for this build with the --env of an environment whose `class` matches {wanted}, and import the results"
-    step = "run it for this build, and import the results"
+        return f"run it for this build with the --env of an environment whose `class` matches {wanted}, and {_IMPORT}"
+    step = f"run it for this build, and {_IMPORT}"
     if any(_is_running(one.usual.environment) for one in outcome.reruns):
         return _with_commands(f"deploy this build to the running system; then {step}", commands)
     if not _can_retest(build):
         where = f"in a checkout of commit {build.subject.full_hash[:12]}" if build.subject.full_hash else "for this build"
         where += " with the binaries that you release" if build.subject.all_digests else ""
-        return _with_commands(f"run it {where}, and import the results", commands)
+        return _with_commands(f"run it {where}, and {_IMPORT}", commands)
     if build.policy.environments.file and all(one.offset is None for one in outcome.reruns):
         most = max(one.runs for one in outcome.reruns)
         inputs = f"build={build.subject.full_hash[:12]}" + (

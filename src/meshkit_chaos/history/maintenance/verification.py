@@ -4,7 +4,7 @@ Only facts are compared, never sentences. A difference is either damage, or a re
 than the version that stored it.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -13,7 +13,7 @@ from msgspec import structs
 
 from meshkit_chaos.base.errors import ChaosError
 from meshkit_chaos.base.formatting import format_list
-from meshkit_chaos.history.files.bundles import invocation_of
+from meshkit_chaos.history.files.bundles import invocation_of, month_of
 from meshkit_chaos.history.files.deliveries import is_delivery, read_delivery
 from meshkit_chaos.history.files.inventory import (
     StoredFiles,
@@ -326,6 +326,21 @@ def rebuild_index(history: History, *, documents: DocumentRenderer = no_document
         deliveries=sum(map(is_delivery, files.names)),
         problems=tuple((dict(unsound) | problems).items()),
     )
+
+
+def refresh_verdicts(history: History, invocations: Iterable[str], documents: DocumentRenderer) -> None:
+    """Evaluate the bundles of some invocations again, and update the index where it differs. Raises ChaosError if it cannot."""
+    for invocation in sorted(invocations):
+        bundle, indexed = history.bundle_of(invocation), history.invocation(invocation)
+        if bundle is None or indexed is None:
+            continue
+        try:
+            record = StoredFiles.list_results(history.store, month_of(bundle)).read_record(bundle)
+            current = read_bundle(bundle, data := history.store.read(bundle), stored=record).record.scenarios
+        except ChaosError:  # the record stands in for a bundle that is gone, and the gate reports damage
+            continue
+        if any(_comparable_facts(result) not in map(_comparable_facts, indexed[1]) for result in current):
+            history.add_bundle(read_bundle(bundle, data, documents, stored=record))
 
 
 def _evaluate_again(

@@ -102,7 +102,7 @@ def _find_untrusted_refs(definition: PipelineDefinition, job: Job) -> Iterator[P
         if _TESTED_REF.search(ref) or (_CHECKED_OUT_REF.search(ref) and not fixed_checkout):
             message = f"`{option} {values[-1]}` lets the commit under test choose its own policy"
         elif not ref and call.is_command("gate check"):
-            message = "without --policy-ref, `gate check` trusts the policy in the working tree"
+            message = "without --policy-ref, `gate check` trusts the working tree if the checkout lacks the default branch"
         else:
             continue
         position = position_in_script(definition, step.scripts[0], option if values else "gate check")
