@@ -40,12 +40,10 @@ class Backtest(Struct, frozen=True, kw_only=True):
 
     @property
     def blocked(self) -> tuple[ReplayedDecision, ...]:
-        """The replayed invocations for which the gate would have been closed."""
         return tuple(one for one in self.replayed if not one.decision.open)
 
     @property
     def sentence(self) -> str:
-        """A one-line summary of how many invocations would have been blocked, and why."""
         blocked = self.blocked
         failed = sum(one.decision.exit_code == BLOCKED for one in blocked)
         summary = f"would have blocked {len(blocked)} of {format_count(len(self.replayed), 'invocation')}"
@@ -93,10 +91,7 @@ class _Pipeline(Struct):
 
 
 def _group_into_pipelines(reader: HistoryReader, policy: Policy, invocations: Iterable[PastInvocation]) -> list[_Pipeline]:
-    """Group the clusters, shards and retries of each build, because the gate is checked once, after the last of them.
-
-    Input and output are newest first.
-    """
+    """Group the clusters, shards and retries of each build, newest first. The gate is checked once, after the last one."""
     found = []
     by_build: dict[Hashable, _Pipeline] = {}
     for invocation in invocations:

@@ -22,11 +22,11 @@ from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.commits import differs_only_in, full_hash, with_full_hashes
 from meshkit_chaos.gate.evidence.damage import HistoryCheck
 from meshkit_chaos.gate.evidence.sources import MAX_OLD_FAILURES, Sources, open_sources
-from meshkit_chaos.gate.log.audit import GateLog, VerifiedLog, verify_log
-from meshkit_chaos.gate.log.stored import store_decision, stored_overrides
+from meshkit_chaos.gate.log.audit import GateLog, VerifiedLog, read_log
+from meshkit_chaos.gate.log.stored import find_revocations, read_override_decisions, store_decision, used_overrides
 from meshkit_chaos.gate.model import Decision
 from meshkit_chaos.gate.overrides.model import Overrides
-from meshkit_chaos.gate.overrides.renewals import snapshots_from_log
+from meshkit_chaos.gate.overrides.renewals import list_logged_overrides
 from meshkit_chaos.gate.overrides.signatures import check_signatures
 from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.gate.reading import find_trusted_ref, read_overrides_at, with_review_status
@@ -110,7 +110,6 @@ def last_tested_digests(history: HistoryReader, commit: str) -> tuple[str, ...]:
 
 
 def deployed_digests(result: PastScenario) -> set[str]:
-    """Return the digests of the binaries that a result's runs deployed."""
     return {digest for run in result.runs for digest in run.binaries.values() if digest}
 
 
@@ -141,7 +140,6 @@ class Gate(Struct, frozen=True, kw_only=True):
         return structs.replace(self, policy_ref=ref, overrides_ref=self.overrides_ref or (ref if has_overrides else None))
 
     def load_overrides_file(self) -> Overrides:
-        """Read the overrides file. Raises UsageError, and DocumentError with all problems."""
         return read_overrides_at(self.overrides, self.overrides_ref)
 
     @cached_git_queries()
@@ -159,7 +157,7 @@ class Gate(Struct, frozen=True, kw_only=True):
         ``reader`` reads the same history. ``file`` holds the overrides as they were read, and their review status is determined
         here from git and the log. The gate stays closed if its log was altered.
         """
-        log, files = self._verify_log(), HistoryCheck(history, history.store, accepts_partial=self.accepts_partial)
+        log, files = read_log(self.log), HistoryCheck(history, history.store, accepts_partial=self.accepts_partial)
         checked = check_signatures(file.entries, self.signers) if self.signers else ()
         overrides = self._with_override_history(file, policy, log, None if files.unlisted else history.store)
 
@@ -179,21 +177,15 @@ class Gate(Struct, frozen=True, kw_only=True):
             decision = close_decision(decision, sentence, "restore the log, or start a new one")
         return decision if self.policy_ref else structs.replace(decision, notes=(*decision.notes, _WORKING_TREE_NOTE))
 
-    def _verify_log(self) -> VerifiedLog:
-        """Read the gate log and verify its hash chain. A missing log counts as empty."""
-        return verify_log(GateLog(self.log).read() if self.log is not None and self.log.exists() else b"")
-
     def _with_override_history(self, overrides: Overrides, policy: Policy, log: VerifiedLog, store: Store | None) -> Overrides:
-        """Return the overrides with their review status, revocations and renewals from git, the log and the store.
-
-        Overrides from the working tree are returned unchanged.
-        """
+        """Add the review status, revocations and predecessors from git, the log and the store, unless there is no ref."""
         if self.overrides_ref is None:
             return overrides
-        used, revoked = stored_overrides(store) if store is not None else ((), {})
+        decisions = read_override_decisions(store) if store is not None else []
+        used, revoked = [[entry] for entry in used_overrides(decisions)], find_revocations(decisions)
         ended = {entry.id: revoked[entry.digest] for entry in overrides.entries if entry.digest in revoked}
         overrides = structs.replace(overrides, revoked=ended | overrides.revoked)
-        past = (used, snapshots_from_log(log.entries, detect_project()) if log.entries else ())
+        past = (used, list_logged_overrides(log.entries, detect_project()) if log.entries else ())
         return with_review_status(overrides, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
 
 
@@ -264,7 +256,10 @@ def check_release(
             decision = close_decision(decision, outdated, "run `meshkit-chaos history rebuild` with write access")
         decision = structs.replace(decision, ci_run=ci_run_url(os.environ), project=detect_project())
         try_store_decision(opened.store, decision)
-    return _append_to_log(decision, gate.log)
+    if gate.log is None:
+        return decision
+    logged = GateLog(gate.log).append("decision", to_plain_data(decision), at=decision.at)
+    return structs.replace(decision, log_head=logged.hash)
 
 
 def _refresh_verdicts(history: History, sources: Sources) -> str:
@@ -297,11 +292,3 @@ def file_sha256(path: Path) -> str:
             return hashlib.file_digest(file, "sha256").hexdigest()
     except OSError as error:
         raise UsageError(f"the binary {path} cannot be read: {error.strerror}", hint="check the path") from error
-
-
-def _append_to_log(decision: Decision, log: Path | None) -> Decision:
-    """Append the decision to the gate log if there is one, and return it with the log's new head hash."""
-    if log is None:
-        return decision
-    entry = GateLog(log).append("decision", to_plain_data(decision), at=decision.at)
-    return structs.replace(decision, log_head=entry.hash)

@@ -1,6 +1,6 @@
 """Read the gate's policy, overrides, scenarios and decisions, from the working tree or from a git ref."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -8,12 +8,11 @@ lazy import msgspec
 lazy from msgspec import structs
 
 from meshkit_chaos.base.errors import UsageError
-from meshkit_chaos.base.git import find_origin_default, read_committed_file
+from meshkit_chaos.base.git import find_origin_default, read_committed_file, run_git, safe_directory_hint
 from meshkit_chaos.history.projects.identity import Project, area_of
 from meshkit_chaos.scenario.input_files import OVERRIDES, build_document_error, read_document
 from meshkit_chaos.scenario.project.lookup import find_project, find_project_of_policy
 lazy from meshkit_chaos.gate.evidence.branches import find_policy_branch
-lazy from meshkit_chaos.gate.evidence.commits import read_file_at_ref
 lazy from meshkit_chaos.gate.log.audit import verify_log
 lazy from meshkit_chaos.gate.model import Decision
 lazy from meshkit_chaos.gate.overrides.model import Overrides
@@ -23,8 +22,8 @@ lazy from meshkit_chaos.gate.overrides.provenance import (
     may_miss_revocations,
     versions_with_revocations,
 )
-lazy from meshkit_chaos.gate.overrides.renewals import OverridesSnapshot, snapshot_overrides, with_renewals
-lazy from meshkit_chaos.gate.policy.loader import load_policy, parse_overrides
+lazy from meshkit_chaos.gate.overrides.renewals import Timeline, with_history
+lazy from meshkit_chaos.gate.policy.loader import load_overrides, load_policy, parse_versions
 lazy from meshkit_chaos.gate.policy.model import Policy
 lazy from meshkit_chaos.slo.json_codec import convert, decode
 
@@ -40,10 +39,7 @@ def find_trusted_ref(file: Path | None) -> str | None:
 
 
 def read_policy(file: Path, ref: str | None) -> Policy:
-    """Load the gate policy from the working tree, or from a git ``ref`` if one is given.
-
-    Raises UsageError if the file is missing, and DocumentError with all problems if it is invalid.
-    """
+    """Load the policy from a git ``ref``, or else from the working tree. Raises UsageError and DocumentError."""
     if ref is None and not _may_exist(file):
         raise UsageError(
             f"the policy file {file} does not exist",
@@ -62,10 +58,7 @@ def read_policy(file: Path, ref: str | None) -> Policy:
 
 
 def read_overrides_at(file: Path | None, ref: str | None) -> Overrides:
-    """Load the overrides from the working tree, or from a git ``ref`` if one is given.
-
-    If ``file`` is None and the default file does not exist, there are no overrides. Raises the same errors as ``read_policy``.
-    """
+    """Load the overrides as ``read_policy`` does. Without ``file``, a missing default file counts as empty."""
     path = file or Path(OVERRIDES)
     if file is None and ref is None and not path.is_file():
         return Overrides()
@@ -74,61 +67,42 @@ def read_overrides_at(file: Path | None, ref: str | None) -> Overrides:
         if file is None:
             return Overrides(commit=commit, protected=True)  # deleted overrides count as renewals
         raise UsageError(f"{path} does not exist at {ref}", hint="check the path")
-    loaded = parse_overrides(data, path=str(path))
+    loaded = load_overrides(data, path=str(path), lints=False)
     if loaded.value is None:
         raise build_document_error(loaded.problems, {str(path): data})
     return structs.replace(loaded.value, commit=commit, protected=ref is not None)
 
 
-def with_review_status(
-    overrides: Overrides, path: Path, ref: str, policy: Policy, past: Sequence[Sequence[OverridesSnapshot]]
-) -> Overrides:
-    """Return the gate overrides with their branch, review status, revocations and renewal counts filled in from git.
-
-    ``past`` holds the earlier contents of the overrides file that the gate log and the history recorded.
-    """
+def with_review_status(overrides: Overrides, path: Path, ref: str, policy: Policy, used: Sequence[Timeline]) -> Overrides:
+    """Return the overrides with their branch, review status, revocations and predecessors from git and past decisions."""
     location = locate_commit(ref, overrides.commit, path, policy=policy)
-    overrides = with_renewal_counts(overrides, path, (overrides.commit,), past, policy.reviews)
+    overrides = with_history(overrides, [read_timeline(overrides.commit, path)], used, policy.reviews)
     overrides = structs.replace(overrides, branch=location.branch, instead="" if location.beneath else location.instead)
     if location.beneath:
         data = _read_file_at(path, location.beneath, option="--overrides-ref")[0]
-        reviewed = (data and parse_overrides(data, path=str(path)).value) or Overrides()
+        reviewed = (data and load_overrides(data, path=str(path), lints=False).value) or Overrides()
         overrides = structs.replace(overrides, reviewed=frozenset(one.digest for one in reviewed.entries), voids=reviewed.voids)
     if not overrides.entries:
         return overrides
     # A revocation on any reviewed branch ends an override, whichever branch or older commit the override is read from.
-    revoked = _find_revocations(overrides, path, versions_with_revocations(path, policy)) | overrides.revoked
+    revoked = _find_revocations(overrides, versions_with_revocations(path, policy)) | overrides.revoked
     return structs.replace(overrides, revoked=revoked, partial_clone=may_miss_revocations(path.parent, policy))
 
 
 def find_reverted_revocations(overrides: Overrides, path: Path) -> dict[str, str]:
     """Return the revocations of these overrides in the history of the checked-out commit, by override id."""
-    return _find_revocations(overrides, path, earlier_versions("HEAD", path))
+    return _find_revocations(overrides, earlier_versions("HEAD", path))
 
 
-def _find_revocations(overrides: Overrides, path: Path, versions: Iterable[bytes]) -> dict[str, str]:
+def _find_revocations(overrides: Overrides, versions: Iterable[bytes]) -> dict[str, str]:
     """Return the revocations of these overrides in other versions of their file, by override id."""
-    others = filter(None, (parse_overrides(data, path=str(path)).value for data in versions))
+    others = parse_versions(versions)
     ended = {entry.digest: other.revoked[entry.id] for other in others for entry in other.entries if entry.id in other.revoked}
     return {entry.id: ended[entry.digest] for entry in overrides.entries if entry.digest in ended}
 
 
-def with_renewal_counts(
-    overrides: Overrides,
-    path: Path,
-    commits: Iterable[str],
-    past: Sequence[Sequence[OverridesSnapshot]],
-    is_protected: Callable[[str], bool],
-) -> Overrides:
-    """Return the overrides with the number of times that each was renewed.
-
-    The counts come from the file's git history up to ``commits`` and from the recorded states in ``past``.
-    """
-    histories = []
-    for commit in commits:
-        found = (parse_overrides(data, path=str(path)).value for data in earlier_versions(commit, path))
-        histories.append([snapshot_overrides(version) for version in found if version is not None])
-    return with_renewals(overrides, *histories, used=past, protects=is_protected)
+def read_timeline(commit: str, path: Path) -> Timeline:
+    return (version.entries for version in parse_versions(earlier_versions(commit, path)))
 
 
 def read_decision_file(file: Path, project: Project) -> Decision:
@@ -176,7 +150,7 @@ def _read_decisions_newest_first(file: Path) -> Iterator[Decision]:
 
 
 def _may_exist(file: Path) -> bool:
-    """Return whether a file exists. An inaccessible path counts as existing, so that reading it reports the error."""
+    """An inaccessible path counts as existing, so that reading it reports the error."""
     try:
         return file.exists()
     except OSError:
@@ -184,11 +158,14 @@ def _may_exist(file: Path) -> bool:
 
 
 def _read_file_at(file: Path, ref: str | None, *, option: str) -> tuple[bytes | None, str]:
-    """Return a file's content and commit at a git ``ref``, or its content in the working tree if ``ref`` is None.
-
-    The content is None if the file does not exist at the ref. ``option`` names the command-line option for error messages.
-    """
+    """Return a file's content and commit at a ref, or in the working tree. The content is None if the commit lacks the file."""
     if ref is None:
         return read_document(file), ""
-    found = read_file_at_ref(ref, file, option=option)
-    return found.data, found.commit
+    resolved = run_git(file.parent, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{ref}^{{commit}}")
+    if resolved.returncode != 0:
+        stderr = resolved.stderr.decode("utf-8", "replace").strip()
+        why = stderr.partition("\n")[0]
+        hint = safe_directory_hint(stderr) or "fetch it first, because a shallow checkout contains only one commit"
+        raise UsageError(f"{option} {ref!r} is not a commit in this repository{f': {why}' if why else ''}", hint=hint)
+    commit = resolved.stdout.decode("ascii").strip()
+    return read_committed_file(file.parent, commit, f"./{file.name}"), commit

@@ -8,7 +8,7 @@ from meshkit_chaos.gate.evidence.records import Records
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.model import Decision
 from meshkit_chaos.gate.overrides.model import Overrides, Void
-from meshkit_chaos.gate.policy.loader import load_policy, parse_overrides
+from meshkit_chaos.gate.policy.loader import load_overrides, load_policy
 from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.gate.policy.required import DefinedScenario, RequiredTests
 from meshkit_chaos.gate.policy.schema import parse_instant_ns
@@ -39,7 +39,7 @@ def make_overrides(text: str, *, commit: str = "9999999", protected: bool = True
     """Parse overrides as if read from a protected branch. Lint is skipped, because the gate must reject bad ones by itself."""
     from msgspec import structs  # noqa: PLC0415  # used only here
 
-    loaded = parse_overrides(text.encode(), path="chaos-overrides.yaml")
+    loaded = load_overrides(text.encode(), path="chaos-overrides.yaml", lints=False)
     value = loaded.value
     assert value is not None, loaded.problems
     return structs.replace(value, source="chaos-overrides.yaml", commit=commit, protected=protected)

@@ -5,20 +5,11 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from meshkit_chaos.gate.evaluation import evaluate_gate
-from meshkit_chaos.gate.evidence.sources import MAX_DIGEST_RESULTS, Sources
-from meshkit_chaos.gate.model import Decision
-from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.evidence.sources import MAX_DIGEST_RESULTS
 from meshkit_chaos.gate.policy.loader import load_policy
 from meshkit_chaos.gate.policy.model import Policy
-from meshkit_chaos.gate.selftest.checks import run_self_test
-from meshkit_chaos.gate.selftest.history import (
-    SECOND,
-    SYNTHETIC_SUBJECT,
-    SyntheticHistory,
-    build_passing_history,
-    with_verdict,
-)
+from meshkit_chaos.gate.selftest.checks import Trial, run_self_test
+from meshkit_chaos.gate.selftest.history import SECOND, in_cluster, with_verdict
 from meshkit_chaos.verdict.model import VerdictName
 
 NOW = 1_800_000_000 * SECOND
@@ -33,17 +24,17 @@ def policy(request: pytest.FixtureRequest) -> Policy:
     return loaded.value
 
 
-def decide_on_history(policy: Policy, world: SyntheticHistory) -> Decision:
-    return evaluate_gate(Sources(world.history(), policy, SYNTHETIC_SUBJECT, now=NOW), Overrides())
+def passed_in(policy: Policy, clusters: list[str]) -> Trial:
+    trial = Trial.passing(policy, now=NOW)
+    return replace(trial, results=[in_cluster(trial.results[0], name) for name in clusters])
 
 
 def test_gate_opens_when_the_last_cluster_passes(policy: Policy, golden) -> None:
     """The gate stays closed and names the missing clusters until all of them have passed."""
-    world = build_passing_history(policy, now=NOW)
-    early = decide_on_history(policy, world.with_clusters(CLUSTERS[2:]))
+    early = passed_in(policy, CLUSTERS[2:]).decide()
     assert not early.open
     assert early.items[0].sentence == golden
-    assert decide_on_history(policy, world.with_clusters(CLUSTERS)).open
+    assert passed_in(policy, CLUSTERS).decide().open
 
 
 @pytest.mark.parametrize(
@@ -51,10 +42,10 @@ def test_gate_opens_when_the_last_cluster_passes(policy: Policy, golden) -> None
 )
 def test_newer_passes_in_other_clusters_do_not_compensate(policy: Policy, verdict: VerdictName, hours: int, code: str) -> None:
     """One cluster's invalid, stale or failed result blocks the gate, although all other clusters passed later."""
-    world = build_passing_history(policy, now=NOW).with_clusters(CLUSTERS)
-    *others, (invocation, (result,)) = world.before
+    trial = passed_in(policy, CLUSTERS)
+    result = trial.results[-1]
     older = structs.replace(with_verdict(result, verdict), at=result.at - hours * 3600 * SECOND)
-    decision = decide_on_history(policy, replace(world, before=(*others, (invocation, (older,)))))
+    decision = trial.replacing(result, older).decide()
     assert (decision.open, decision.items[0].code) == (False, code)
 
 

@@ -13,7 +13,6 @@ from meshkit_chaos.gate.evidence.records import Records
 from meshkit_chaos.gate.policy.required import DefinedScenario
 from meshkit_chaos.history.model import RecordedScenarios, RunContext, RunDetails
 from meshkit_chaos.scenario.loading import load_scenarios
-from meshkit_chaos.verdict.model import Finding
 from tests.support.gate.gate_builders import (
     HOUR,
     NOW,
@@ -165,10 +164,9 @@ def test_advice_for_a_failure_and_a_missing_night_names_every_cluster():
 )
 def test_reason_is_the_check_that_did_not_pass(verdict, time, about, reason):
     """The gate quotes an objective only if that objective caused the verdict."""
-    findings = (Finding(about=about, id="converge-one-leader", verdict=verdict, sentence="the cause"),)
     details = RunDetails(checks=verdict, cause="the cause") if about == "assumption" else RunDetails()
     ran = result(verdict, 2, runs=(make_run(verdict, time=(time, time), details=details),))
-    assert check(policy(), ran, findings=findings).items[0].sentence.endswith(reason)
+    assert check(policy(), ran).items[0].sentence.endswith(reason)
 
 
 def with_binary(verdict, hours, name, digest):
@@ -236,7 +234,7 @@ def test_a_higher_limit_does_not_cover_another_failure_of_the_run(cause, exit_co
     passed = make_run("pass")
     passed = structs.replace(passed, objectives=tuple(structs.replace(one, limit=9 * SECOND) for one in passed.objectives))
     results = result("pass", 1, runs=(passed,)), result("fail", 2, commit="other", runs=runs)
-    assert check(policy(match=match), *results, limit=9, findings=findings).exit_code == exit_code
+    assert check(policy(match=match), *results, limit=9, cause=cause).exit_code == exit_code
 
 
 def run_with(verdict, hours, *variables, commit="other", nightly=False, built_from=""):

@@ -3,8 +3,8 @@
 import pytest
 from msgspec import structs
 
-from meshkit_chaos.gate.overrides.renewals import with_renewals
-from meshkit_chaos.gate.policy.loader import parse_overrides
+from meshkit_chaos.gate.overrides.renewals import count_renewals, with_history
+from meshkit_chaos.gate.policy.loader import load_overrides
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.history.model import PastScenario
@@ -56,7 +56,8 @@ def test_renewals_are_ordered_by_date_not_by_position() -> None:
 
 
 def renewal_numbers(*entries: str) -> list[int]:
-    return [one.renewal for one in make_overrides(overrides_yaml(*entries)).entries]
+    file = make_overrides(overrides_yaml(*entries))
+    return [count_renewals(file, entry) for entry in file.entries]
 
 
 def branch_override_entry(name: str, branch: str, **changes: str) -> str:
@@ -88,7 +89,8 @@ def test_renewal_count_resets_after_a_gap_of_90_days() -> None:
 def test_unprotected_branch_does_not_reset_the_renewal_count() -> None:
     """Creating a new unprotected branch does not start a separate series of renewals."""
     held = make_overrides(overrides_yaml(*(branch_override_entry(f"{number}", f"fix-{number}") for number in range(3))))
-    assert [one.renewal for one in with_renewals(held, protects=make_policy().protects).entries] == [0, 1, 2]
+    file = with_history(held, protects=make_policy().protects)
+    assert [count_renewals(file, entry) for entry in file.entries] == [0, 1, 2]
 
 
 def test_branch_override_needs_a_build_tested_on_that_branch() -> None:
@@ -101,9 +103,7 @@ def test_branch_override_needs_a_build_tested_on_that_branch() -> None:
 
 def test_duplicate_override_ids_are_rejected() -> None:
     """A file with two overrides of the same id is invalid, because one signature would cover both."""
-    loaded = parse_overrides(
-        overrides_yaml(override_entry(), override_entry(commit="c1")).encode(), path="chaos-overrides.yaml"
-    )
+    loaded = load_overrides(overrides_yaml(override_entry(), override_entry(commit="c1")).encode(), path="chaos-overrides.yaml")
     assert loaded.value is None or [problem.rule for problem in loaded.errors] == ["MC110"]
 
 

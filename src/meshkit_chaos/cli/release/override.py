@@ -12,8 +12,8 @@ from meshkit_chaos.cli.release.gate_options import LOG, parse_pinned_subject
 from meshkit_chaos.gate.overrides.draft import AcceptedResult, OverrideDraft, add_override, split_objectives
 from meshkit_chaos.gate.overrides.writer import (
     append_entries,
-    read_overrides_file,
 )
+from meshkit_chaos.gate.reading import read_overrides_at
 from meshkit_chaos.scenario.input_files import OVERRIDES
 
 
@@ -144,8 +144,8 @@ def revoke_command(name: str, reason: str, by: str, overrides: Path) -> int:
     The command appends an entry to the overrides file, and removes nothing. The revocation takes effect after it is merged into
     the protected branch.
     """
-    if name not in {override.id for override in read_overrides_file(overrides).entries}:
-        known = ", ".join(override.id for override in read_overrides_file(overrides).entries) or "none"
+    if name not in {override.id for override in read_overrides_at(overrides, None).entries}:
+        known = ", ".join(override.id for override in read_overrides_at(overrides, None).entries) or "none"
         raise UsageError(
             f"{overrides} contains no override {name!r}",
             hint=f"available: {known}; to revoke an override of another branch, check out that branch first",
@@ -165,7 +165,7 @@ def _print_statement(file: Path, override_id: str | None, scenario: str, objecti
     found = next(
         (
             override
-            for override in read_overrides_file(file).entries
+            for override in read_overrides_at(file, None).entries
             if override.id == override_id and (override.scenario, override.objective) == (scenario, objective)
         ),
         None,

@@ -19,18 +19,9 @@ from meshkit_chaos.gate.decision.recent_failures import RecentFailures
 from meshkit_chaos.gate.decision.table import decide_case
 from meshkit_chaos.gate.decision.voids import note_voids
 from meshkit_chaos.gate.decision.waivers import Waivers, find_waivers, report_use
-from meshkit_chaos.gate.model import (
-    BLOCKED,
-    FAILURE_CODES,
-    OPEN,
-    PASSING_CODES,
-    UNPROVEN,
-    Decision,
-    Item,
-    ItemCode,
-)
+from meshkit_chaos.gate.model import BLOCKED, FAILURE_CODES, OPEN, PASSING_CODES, UNPROVEN, Decision, Item, ItemCode
 from meshkit_chaos.gate.overrides.model import Overrides, SignatureCheck
-from meshkit_chaos.gate.overrides.renewals import count_renewals_across_renames
+from meshkit_chaos.gate.overrides.renewals import count_renewals, with_renames
 from meshkit_chaos.gate.overrides.validation import OverrideRejection, check_override
 from meshkit_chaos.verdict.failure_causes import is_cause
 
@@ -72,7 +63,7 @@ class Ruling:
 def review_overrides(build: Build, overrides: Overrides, checked: Iterable[SignatureCheck]) -> ReviewedOverrides:
     """Determine which overrides are valid for the build (rule 8)."""
     signatures = {one.override: one for one in checked}
-    file = count_renewals_across_renames(overrides, build.other_ids, lambda *names: _find_successors(build, *names))
+    file = with_renames(overrides, build.other_ids, lambda *names: _find_successors(build, *names))
     rejected = {one.id: check_override(one, file, build.subject, now=build.now, checked=signatures) for one in file.entries}
     return ReviewedOverrides(file, rejected, signatures)
 
@@ -124,7 +115,7 @@ def build_decision(build: Build, rulings: Sequence[Ruling], overrides: ReviewedO
         default_branch=branch if is_default else "",
         unmerged=build.is_unmerged,
         committed=subject.committed,
-        accepted=tuple(entry for entry in file.entries if entry.id in used),
+        accepted=tuple(structs.replace(one, renewal=count_renewals(file, one)) for one in file.entries if one.id in used),
     )
 
 

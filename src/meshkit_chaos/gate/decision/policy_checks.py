@@ -7,7 +7,6 @@ from msgspec import structs
 from meshkit_chaos.base.clock import format_utc_minute
 from meshkit_chaos.base.formatting import format_count, format_list
 from meshkit_chaos.gate.decision.cases import Case
-from meshkit_chaos.gate.decision.classification import Classified
 from meshkit_chaos.gate.decision.evidence import Build
 from meshkit_chaos.gate.model import Item, ItemCode
 from meshkit_chaos.gate.policy.model import Requirement
@@ -59,21 +58,13 @@ def check_policy(cases: Sequence[Case], build: Build) -> Iterator[Item]:
 
 def _check_digests(cases: Sequence[Case], build: Build) -> Iterator[Item]:
     """A result matches if all of its binaries belong to the build, so the build can still have untested ones."""
-    runs = [
-        run
-        for case in cases
-        for one in case.own
-        if one.result.verdict in ("pass", "fail") or one in _newest(case)
-        for run in one.result.runs
-    ]
+    decided = (one for case in cases for one in case.own if one.result.verdict in ("pass", "fail"))
+    newest = (one for case in cases for slot in case.slots for one in case.within(slot)[:1])
+    runs = [run for one in (*decided, *newest) for run in one.result.runs]
     deployed = {digest for run in runs for digest in (*run.binaries.values(), *(one.digest for one in run.executables))}
     if deployed and (never := [one[:12] for one in build.subject.all_digests if one not in deployed]):
         sentence = f"no run that counts for this build deployed the binary {format_list(never)}"
         yield policy_item("other-subject", 1, sentence, "test that binary, or remove its --digest")
-
-
-def _newest(case: Case) -> list[Classified]:
-    return [one for slot in case.slots for one in case.within(slot)[:1]]
 
 
 def _find_lost_shards(build: Build) -> Iterator[str]:

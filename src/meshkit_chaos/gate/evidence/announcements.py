@@ -1,6 +1,6 @@
 """Announcements: what a pipeline was about to run for a commit. They show that a result is missing, and may be a failure."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import PurePosixPath
 from typing import Final
 
@@ -32,40 +32,38 @@ def read_announcements(sources: Sources) -> tuple[Announcement, ...]:
     """Return the announcements of a build's commits, and the recent ones of its content, newest first."""
     if sources.store is None or not sources.candidates:
         return ()
-    keys, now = set(map(commit_key, sources.commits)), sources.now
     try:
-        found = [one for one in _read_files(sources.store, keys, since=now - _RECENT.ns) if one[1].at <= now]
+        found = [one for one in _read_files(sources.store, sources.commits, now=sources.now) if one.at <= sources.now]
     except HistoryAway as error:
-        return (Announcement(commit="", at=now, problem=f"the announcements cannot be read: {error.message}"),)
+        return (Announcement(commit="", at=sources.now, problem=f"the announcements cannot be read: {error.message}"),)
     except ChaosError:  # a gate that may not list the store says so in a note
         return ()
-
-    def is_own(key: str, announcement: Announcement) -> bool:
-        names = filter(None, (announcement.commit, announcement.tree))  # the commit is gone after a squash
-        return any(map(sources.is_same_build, names)) if announcement.commit else sources.has_commit_key(key)
-
-    return tuple(announcement for key, announcement in found if is_own(key, announcement))
+    # After a squash, only the tree is left.
+    return tuple(one for one in found if any(sources.is_same_build(name) for name in (one.commit, one.tree) if name))
 
 
 def store_report(store: Store, *, commit: str, ci_run: str, clock: Clock) -> None:
     """Answer the newest announcement of a pipeline run. That of an earlier attempt stays open. Raises ChaosError."""
-    found = (one for _, one in _read_files(store, {commit_key(commit)}, since=clock.wall_ns() - _RECENT.ns))
-    for own in (one for one in found if one.ci_run == ci_run and (ci_run or one.commit == commit) and not one.answers):
+    found = (one for one in _read_files(store, [commit], now=clock.wall_ns()) if not one.answers and one.ci_run == ci_run)
+    for own in (one for one in found if ci_run or one.commit == commit):
         store_announcement(store, structs.replace(own, id="", runs=(), problem="", answers=own.id), clock)
         if not own.problem:
             break
 
 
-def _read_files(store: Store, keys: Collection[str], *, since: int) -> Iterator[tuple[str, Announcement]]:
-    """Yield the announcements that are recent or have one of the commit keys, each with its key, newest first."""
+def _read_files(store: Store, commits: Iterable[str], *, now: int) -> Iterator[Announcement]:
+    """Yield the announcements of some commits and the recent ones of all others, newest first."""
+    by_key = {commit_key(commit): commit for commit in commits}
     for name in sorted(store.names(FOLDER), reverse=True):
         ulid, key = PurePosixPath(name).name.partition("-")[0], announced_commit_key(name)
-        if key is None or (key not in keys and ulid_time(ulid) < since):
+        if key is None or (key not in by_key and ulid_time(ulid) < now - _RECENT.ns):
             continue
         try:
             announcement = decode(verify_announcement_file(name, store.read(name)), Announcement)
         except HistoryAway:
             raise
         except (ChaosError, msgspec.MsgspecError, ValueError) as error:
-            announcement = Announcement(commit="", at=0, problem=f"an announcement cannot be read: {error}")
-        yield key, structs.replace(announcement, id=ulid, at=ulid_time(ulid))
+            # With its name as the pipeline, no report answers it.
+            problem = f"an announcement cannot be read: {error}"
+            announcement = Announcement(commit=by_key.get(key, ""), at=0, ci_run=name, problem=problem)
+        yield structs.replace(announcement, id=ulid, at=ulid_time(ulid))

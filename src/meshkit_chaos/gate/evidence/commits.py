@@ -1,14 +1,13 @@
-"""Resolves commit names and ancestry with git, and reads a file at a ref."""
+"""Resolves commit names and ancestry with git."""
 
 import re
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 
-from msgspec import Struct, structs
+from msgspec import structs
 
-from meshkit_chaos.base.errors import UsageError
-from meshkit_chaos.base.git import git_output, read_committed_file, run_git, safe_directory_hint
+from meshkit_chaos.base.git import git_output
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.timeline import MIN_HASH_LENGTH
 
@@ -53,10 +52,7 @@ def _abbreviates(name: str, commit_hash: str) -> bool:
 
 
 def _resolve_tag(name: str, folder: Path) -> str:
-    """Return the tag that ``name`` refers to, or an empty string if it is a branch or unknown.
-
-    CI systems use one variable for the branch or the tag that started a job.
-    """
+    """Return the tag that a name refers to, if any. CI systems use one variable for the branch or tag that started a job."""
     if name.startswith(_TAGS):
         return name.removeprefix(_TAGS)
     if not name or not full_hash(_TAGS + name, folder):
@@ -103,7 +99,6 @@ def build_ancestry_check(folder: Path) -> Callable[[str, str], bool]:
 
 
 def is_shallow(folder: Path) -> bool:
-    """Return whether the git repository is a shallow clone."""
     return git_output(folder, "rev-parse", "--is-shallow-repository") == "true"
 
 
@@ -120,26 +115,3 @@ def differs_only_in(file: Path, commit: str, other: str) -> bool:
         return False
     changed = git_output(file.parent, "diff", "--name-only", "--no-renames", first, second).splitlines()
     return changed == [git_output(file.parent, "rev-parse", "--show-prefix") + file.name]
-
-
-class FileAtRef(Struct, frozen=True):
-    """A file's content at a commit. ``data`` is None if the commit has no such file."""
-
-    commit: str
-    data: bytes | None
-
-
-def read_file_at_ref(ref: str, path: Path, *, option: str) -> FileAtRef:
-    """Read a file at a ref of the git repository that contains it.
-
-    ``option`` is the command-line option to name in errors. Raises UsageError if the repository or ref does not exist.
-    """
-    folder = path.parent
-    resolved = run_git(folder, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{ref}^{{commit}}")
-    if resolved.returncode != 0:
-        stderr = resolved.stderr.decode("utf-8", "replace").strip()
-        why = stderr.partition("\n")[0]
-        hint = safe_directory_hint(stderr) or "fetch it first, because a shallow checkout contains only one commit"
-        raise UsageError(f"{option} {ref!r} is not a commit in this repository{f': {why}' if why else ''}", hint=hint)
-    commit = resolved.stdout.decode("ascii").strip()
-    return FileAtRef(commit, read_committed_file(folder, commit, f"./{path.name}"))

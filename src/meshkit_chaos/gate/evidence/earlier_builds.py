@@ -34,7 +34,8 @@ def with_earlier_builds(sources: Sources, case: Case, failures: Sequence[PastSce
     if not (recent := [failure for failure in recent if not sources.subject.is_concerned_by(failure)]):
         return case
     results = [result for result in sources.load(query) if _has_tested_its_commit(sources, result)]
-    earlier, contained, successors = list(filter(sources.is_earlier, results)), [], {}
+    earlier = [result for result in results if sources.is_earlier(result) or result.invocation in sources.subject.same_content]
+    contained, successors = [], {}
     for failure in recent:
         carriers = _find_carriers(sources, failure, results)
         if carriers or (carriers is None and sources.is_earlier(failure)):

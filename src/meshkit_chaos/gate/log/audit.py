@@ -40,10 +40,7 @@ class LogEntry(Struct, frozen=True, kw_only=True):
     hash: str = ""
 
     def mappings(self, key: str) -> list[dict[str, Any]]:
-        """Return the dicts in the list that this log entry's ``body`` holds under ``key``.
-
-        Other values are skipped, because a log may hold anything.
-        """
+        """Return the dicts in a list of the ``body``. Other values are skipped, because a log may hold anything."""
         values = self.body.get(key)
         return [one for one in values if isinstance(one, dict)] if isinstance(values, list | tuple) else []
 
@@ -57,21 +54,16 @@ class VerifiedLog(Struct, frozen=True, kw_only=True):
 
     @property
     def head(self) -> str:
-        """The hash of the last entry, or the genesis hash if the log is empty."""
         return self.entries[-1].hash if self.entries else GENESIS_HASH
 
 
 def seal_entry(entry: LogEntry) -> LogEntry:
-    """Return the gate log entry with its ``hash`` field set to the SHA-256 of its other fields."""
     bare = msgspec.structs.replace(entry, hash="")
     return msgspec.structs.replace(entry, hash=hashlib.sha256(encode(bare)).hexdigest())
 
 
 def verify_log(data: bytes, *, head: str = "") -> VerifiedLog:
-    """Parse the gate's append-only log and check its hash chain.
-
-    ``head`` is an entry's hash that someone saved earlier. If it is given, it must occur in the chain.
-    """
+    """Parse a log and check its hash chain, which must include a ``head`` that someone saved earlier."""
     entries: list[LogEntry] = []
     problems: list[str] = []
     *whole, rest = data.split(b"\n")
@@ -91,23 +83,14 @@ def verify_log(data: bytes, *, head: str = "") -> VerifiedLog:
 
 
 def _check_saved_head(entries: list[LogEntry], head: str) -> list[str]:
-    """Return a problem if ``head``, an entry's hash that was saved earlier, is not in the gate log.
-
-    A hash that is abbreviated too much to prove anything is a problem too.
-    """
-    if (
-        not head
-        or head == GENESIS_HASH
-        or (len(head) >= MIN_HEAD_LENGTH and any(entry.hash.startswith(head) for entry in entries))
-    ):
-        return []
-    if len(head) < MIN_HEAD_LENGTH:
+    if 0 < len(head) < MIN_HEAD_LENGTH:
         return [f"{head} is too short: give at least {MIN_HEAD_LENGTH} characters of the hash"]
+    if head in ("", GENESIS_HASH) or any(entry.hash.startswith(head) for entry in entries):
+        return []
     return [f"no entry has the hash {head}, so the log was altered or truncated after that head was saved"]
 
 
 def _check_entry(entry: LogEntry, line: bytes, *, line_number: int, previous_hash: str) -> list[str]:
-    """Check one gate log entry's sequence number, link to the previous entry and own hash, and return the problems."""
     found = []
     if entry.seq != line_number - 1:
         found.append(f"line {line_number} has seq {entry.seq}; expected {line_number - 1}")
@@ -141,23 +124,18 @@ class GateLog:
         return data
 
     def append(self, kind: str, body: dict[str, Any], *, at: int) -> LogEntry:
-        """Append one entry with the time ``at`` (ns since the epoch) to the gate log, and return it with its hash.
-
-        Raises JournalUnwritable if the file cannot be written, or if the existing log was altered.
-        """
+        """Append an entry, and return it with its hash. Raises JournalUnwritable, also if the log was altered."""
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
-            flags = os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_CLOEXEC
-            descriptor = os.open(self._path, flags, 0o644)
+            descriptor = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_CLOEXEC, 0o644)
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX)
+                return self._append_locked(descriptor, kind, body, at=at)
+            finally:
+                os.close(descriptor)
         except OSError as error:
-            raise self._write_error(error) from error
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-            return self._append_locked(descriptor, kind, body, at=at)
-        except OSError as error:
-            raise self._write_error(error) from error
-        finally:
-            os.close(descriptor)
+            hint = "free some disk space, or choose another --log"
+            raise JournalUnwritable(f"{self._path} cannot be written: {error.strerror}", hint=hint) from error
 
     def _append_locked(self, descriptor: int, kind: str, body: dict[str, Any], *, at: int) -> LogEntry:
         """Verify the locked log, cut off an unfinished last line, and write the new entry to disk."""
@@ -183,8 +161,7 @@ class GateLog:
             raise
         return entry
 
-    def _write_error(self, error: OSError) -> JournalUnwritable:
-        """Build the error that reports that the gate log file cannot be written."""
-        return JournalUnwritable(
-            f"{self._path} cannot be written: {error.strerror}", hint="free some disk space, or choose another --log"
-        )
+
+def read_log(path: Path | None) -> VerifiedLog:
+    """Read and verify a gate log. A missing one counts as empty."""
+    return verify_log(GateLog(path).read() if path is not None and path.exists() else b"")

@@ -4,7 +4,7 @@ They never open a gate, because every runner can write to the history. An overri
 override need a second approver.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache, partial
 from typing import Final
 
@@ -14,8 +14,7 @@ from msgspec import structs
 from meshkit_chaos.base.errors import ChaosError, HistoryProblem
 from meshkit_chaos.gate.log.audit import LogEntry
 from meshkit_chaos.gate.model import Decision
-from meshkit_chaos.gate.overrides.model import Override, Overrides
-from meshkit_chaos.gate.overrides.renewals import OverridesSnapshot, snapshot_overrides
+from meshkit_chaos.gate.overrides.model import Override
 from meshkit_chaos.gate.overrides.validation import REVOKED_PREFIX
 from meshkit_chaos.history.files.decisions import decision_name, decision_names, used_override, verify_decision_file
 from meshkit_chaos.history.stores.folder import Store
@@ -51,18 +50,11 @@ class StoredDecisions:
         self._read = lru_cache(maxsize=4 * _MAX_DECISIONS)(partial(read_decision, store))
 
     def newest(self) -> tuple[Decision, ...]:
-        """Return the newest decisions and the newest that used an override, oldest first.
-
-        Empty if the artifact store cannot be read.
-        """
+        """Return the newest decisions and the newest that used an override, oldest first. Empty if they cannot be read."""
         try:
             names = decision_names(self._store)
-            return tuple(
-                filter(
-                    None,
-                    map(self._read, sorted({*names[-_MAX_DECISIONS:], *[*filter(used_override, names)][-_MAX_DECISIONS:]})),
-                )
-            )
+            chosen = {*names[-_MAX_DECISIONS:], *list(filter(used_override, names))[-_MAX_DECISIONS:]}
+            return tuple(filter(None, map(self._read, sorted(chosen))))
         except ChaosError:
             return ()
 
@@ -74,10 +66,7 @@ def used_overrides(decisions: Iterable[Decision]) -> tuple[Override, ...]:
 
 
 def merge_stored_decisions(entries: Sequence[LogEntry], decisions: Iterable[Decision]) -> tuple[LogEntry, ...]:
-    """Return the gate log's entries together with the decisions from the history that the log lacks, oldest first.
-
-    The added entries have no hash.
-    """
+    """Return a log's entries with the stored decisions that it lacks, which have no hash, oldest first."""
     logged = {entry.at for entry in entries if entry.kind == "decision"}
     lacking = (one for one in decisions if one.at not in logged)
     added = [
@@ -87,27 +76,12 @@ def merge_stored_decisions(entries: Sequence[LogEntry], decisions: Iterable[Deci
     return tuple(sorted((*entries, *added), key=lambda entry: entry.at)) if added else tuple(entries)
 
 
-def stored_overrides(store: Store) -> tuple[tuple[OverridesSnapshot, ...], dict[str, str]]:
-    """Return the overrides that the gate decisions stored in the history used, and those that they saw revoked.
-
-    The used ones serve to count renewals. The revoked ones map an override's digest to who revoked it and why. Raises
-    ChaosError.
-    """
-    decisions = list(_read_override_decisions(store))
-    return tuple(snapshot_overrides(Overrides(entries=(entry,))) for entry in used_overrides(decisions)), find_revocations(
-        decisions
-    )
+def read_override_decisions(store: Store) -> list[Decision]:
+    """Read the stored decisions that used an override or saw a revocation. Raises ChaosError."""
+    return list(filter(None, (read_decision(store, name) for name in filter(used_override, decision_names(store)))))
 
 
 def find_revocations(decisions: Iterable[Decision]) -> dict[str, str]:
-    """Return who revoked an override and why, by its digest, as recorded in decisions.
-
-    The branch that held the revocation may be deleted later.
-    """
+    """Return the revocations that decisions saw, by the override's digest. Their branch may have been deleted since."""
     uses = (use for decision in decisions for use in decision.overrides)
     return {use.digest: use.sentence.removeprefix(REVOKED_PREFIX) for use in uses if use.refusal == "revoked" and use.digest}
-
-
-def _read_override_decisions(store: Store) -> Iterator[Decision]:
-    """Read the stored decisions that used an override or saw a revocation."""
-    return filter(None, (read_decision(store, name) for name in filter(used_override, decision_names(store))))

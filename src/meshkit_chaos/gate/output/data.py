@@ -19,7 +19,6 @@ from meshkit_chaos.slo.json_codec import encode_pretty
 
 
 def decision_json(decision: Decision) -> bytes:
-    """Encode a gate decision as indented UTF-8 JSON with a final newline."""
     return encode_pretty(decision)
 
 

@@ -48,7 +48,6 @@ def decision_markdown(decision: Decision, *, budget: int = MAX_BYTES) -> str:
 
 
 def _header_lines(decision: Decision) -> Iterator[str]:
-    """Yield the Markdown heading with the gate's result, and the lines that name the build and the policy."""
     answer = "✓ Open" if decision.open else "✗ Blocked"
     yield f"## {answer}: {_escape_cell(decision.sentence)}"
     yield ""
@@ -57,12 +56,10 @@ def _header_lines(decision: Decision) -> Iterator[str]:
 
 
 def _escape_cell(text: str, width: int = _MAX_CELL_LENGTH) -> str:
-    """Shorten text to one line of at most ``width`` characters, and escape it for Markdown."""
     return escape_markdown(abridge(one_line(text), width))
 
 
 def _table_row(item: Item) -> str:
-    """Format one check of a release gate decision as a row of the Markdown table."""
     details = dict(item_details(item))
     shadow = " (shadow)" if item.mode == "shadow" else ""
     label = markdown_code(truncate(item_name(item), 80)) if item.scenario else _escape_cell(item_name(item))
@@ -78,7 +75,6 @@ def _table_row(item: Item) -> str:
 
 
 def _detail_lines(decision: Decision) -> Iterator[str]:
-    """Yield the Markdown bullets below the table of a release gate decision: overrides, regression tests and remarks."""
     listed, omitted = overrides_to_list(decision)
     for use in listed:
         word = f"rejected ({use.refusal})" if use.refusal else "used"

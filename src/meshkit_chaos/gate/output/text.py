@@ -38,7 +38,6 @@ def decision_text(decision: Decision, *, colour: bool = False) -> str:
 
 
 def _item_lines(item: Item) -> Iterator[str]:
-    """Yield the terminal lines for one check of a release gate decision: its result, followed by indented details."""
     shadow = ", shadow" if item.mode == "shadow" else ""
     yield f"  {item_symbol(item)} {item_name(item)} ({item.code}{shadow}): {one_line(item.sentence)}"
     if item.code not in PASSING_CODES or item.notes:
@@ -49,17 +48,13 @@ def _item_lines(item: Item) -> Iterator[str]:
 
 
 def _split_after_commands(remedy: str, commands: Sequence[str]) -> list[str]:
-    """Split advice on how to open the release gate into lines, breaking after each shell command in it.
-
-    Each command can then be copied up to the end of its line.
-    """
+    """Break the advice after each command, so that it can be copied up to the end of its line."""
     for command in map(one_line, commands):
         remedy = remedy.replace(f"{command}; ", f"{command}\n")
     return remedy.split("\n")
 
 
 def _override_lines(decision: Decision) -> Iterator[str]:
-    """Yield the terminal lines that list the used and rejected overrides of a gate decision."""
     if decision.overrides:
         yield f"  overrides  {one_line(decision.overrides_source)}"
     listed, omitted = overrides_to_list(decision)

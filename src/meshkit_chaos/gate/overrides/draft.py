@@ -92,9 +92,6 @@ def _without_none(values: dict[str, Any]) -> dict[str, Any]:
 
 
 def _generate_override_id(scenario: str, now: int, content: object) -> str:
-    """Return an id for a release gate override, made of the scenario, the time and a hash of ``content``.
-
-    The hash is needed because two commands that are pasted together run in the same second.
-    """
+    """The hash of ``content`` is needed because two commands that are pasted together run in the same second."""
     timestamp = format_iso(now)[:19].replace(":", "").replace("T", "-")
     return f"{scenario[:34].rstrip('-')}-{timestamp}-{hashlib.sha256(encode(content)).hexdigest()[:4]}".lower()

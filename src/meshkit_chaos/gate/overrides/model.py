@@ -6,6 +6,7 @@ evidence: the scenario must have run.
 
 import hashlib
 import unicodedata
+from functools import cached_property
 from typing import Final, Literal
 
 from msgspec import UNSET, Struct, UnsetType, structs
@@ -31,16 +32,14 @@ class Accepted(Struct, frozen=True, kw_only=True):
 
     @property
     def kind(self) -> str:
-        """The name of the field that is set."""
         return "within" if self.within is not None else "failing_runs" if self.failing_nights is UNSET else "failing_nights"
 
     def __str__(self) -> str:
-        """Describe what a gate override accepts, such as ``up to 9s`` or ``up to 2 failing runs``."""
         if self.within is not None:
             return f"up to {self.within}"
         if self.failing_nights is not UNSET:
             return f"up to {format_count(self.failing_nights, 'failing night')}"
-        return f"up to {self.failing_runs} failing run{'' if self.failing_runs == 1 else 's'}"
+        return f"up to {format_count(self.failing_runs or 0, 'failing run')}"
 
 
 class Proof(Struct, frozen=True, kw_only=True):
@@ -53,11 +52,11 @@ class Proof(Struct, frozen=True, kw_only=True):
     reference: str = ""
 
 
-class Override(Struct, frozen=True, kw_only=True):
+class Override(Struct, frozen=True, kw_only=True, dict=True):
     """An approved exception that lets one build pass the gate although it missed one objective.
 
     ``subject`` contains ``commit`` or ``digest``, and may contain more labels. ``created`` and ``expires`` are nanoseconds
-    since the epoch. ``renewal``: the number of earlier overrides that this one renews, wherever they are stored.
+    since the epoch. ``renewal``: in a decision, the number of earlier overrides that this one renews.
     """
 
     id: str
@@ -79,9 +78,8 @@ class Override(Struct, frozen=True, kw_only=True):
         """Return the bytes that an approver signs: every field except the proof and the renewal count."""
         return encode(structs.replace(self, proof=Proof(), renewal=0))
 
-    @property
+    @cached_property
     def digest(self) -> str:
-        """The SHA-256 of the override's signed statement, in hex."""
         return hashlib.sha256(self.statement()).hexdigest()
 
 
@@ -108,6 +106,10 @@ class OverrideRecord(Struct, frozen=True, kw_only=True):
     branch: str = ""
     pipeline_run: str = ""
     """The CI run that approved the override, and its build. All attempts of that run count as one override."""
+    written: dict[int, int] = {}
+    """For the file and each of its git histories, the position at which the override first appears."""
+    used: dict[int, int] = {}
+    """The same for each series of past decisions. They show when an override was used, but not when it was written."""
 
 
 class Overrides(Struct, frozen=True, kw_only=True):
@@ -147,12 +149,10 @@ class SignatureCheck(Struct, frozen=True, kw_only=True):
 
 
 def is_glob(name: str) -> bool:
-    """Return whether a name contains a wildcard character: ``*``, ``?`` or ``[``."""
     return bool(set("*?[") & set(name))
 
 
 def lacks_build_identity(entry: Override) -> bool:
-    """Return whether a gate override fails to name the build that it is for, by either a commit or a digest."""
     return not {"commit", "digest"} & entry.subject.keys()
 
 
@@ -168,7 +168,6 @@ def is_same_person(name: str, other: str) -> bool:
 
 
 def _normalise_name(name: str) -> str:
-    """Normalise a person's name for comparison: Unicode form, case, spaces and invisible characters."""
     visible = (
         letter for letter in unicodedata.normalize("NFKC", name) if unicodedata.category(letter) not in _IGNORED_CATEGORIES
     )
@@ -181,9 +180,4 @@ _IGNORED_CATEGORIES: Final = frozenset({"Cc", "Cf", "Mn", "Me"})
 
 def has_second_approver(entry: Override) -> bool:
     """Return whether an override has a second approver who is neither its author nor its first approver."""
-    second = entry.second_approver
-    return (
-        bool(_normalise_name(second))
-        and not is_same_person(second, entry.author)
-        and not is_same_person(second, entry.approver)
-    )
+    return not any(is_same_person(entry.second_approver, other) for other in ("", entry.author, entry.approver))

@@ -1,12 +1,15 @@
 """Git checks of whether an overrides file was read from a protected branch, and access to its earlier versions."""
 
-from collections.abc import Callable, Iterator
+import io
+import os
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 from msgspec import Struct
 
 from meshkit_chaos.base.git import git_output, run_git
+from meshkit_chaos.gate.evidence.commits import differs_only_in
 from meshkit_chaos.gate.policy.model import Policy
 
 _MAX_VERSIONS: Final = 200
@@ -29,10 +32,7 @@ class CommitLocation(Struct, frozen=True, kw_only=True):
 
 
 def locate_commit(ref: str, commit: str, file: Path, *, policy: Policy) -> CommitLocation:
-    """Determine whether a git ref is on a protected branch, from which the gate may read overrides.
-
-    An override raises a limit, so a branch that is only named like a release branch cannot grant one.
-    """
+    """An override raises a limit, so a branch that is only named like a release branch cannot grant one."""
     protects = policy.allows_overrides_from
     named = git_output(file.parent, "rev-parse", "--symbolic-full-name", ref)
     if named.startswith((_HEADS, _REMOTES)):
@@ -42,7 +42,8 @@ def locate_commit(ref: str, commit: str, file: Path, *, policy: Policy) -> Commi
     names = [_branch_name(one) for one in containing.splitlines()]
     if found := next((name for name in names if protects(name)), ""):
         return CommitLocation(branch=found)
-    beneath = next(_protected_tips_below(commit, file, protects), "")
+    below = (tip for tip in _list_tips(file.parent, protects) if git_output(file.parent, "merge-base", tip, commit) == tip)
+    beneath = next((tip for tip in below if differs_only_in(file, tip, commit)), "")
     return CommitLocation(beneath=beneath, instead=f"{ref}, which is on {', '.join(names) or 'no branch'}")
 
 
@@ -51,23 +52,13 @@ def _branch_name(ref: str) -> str:
     return ref.removeprefix(_HEADS) if ref.startswith(_HEADS) else ref.removeprefix(_REMOTES).partition("/")[2]
 
 
-def _protected_tips_below(commit: str, file: Path, protects: Callable[[str], bool]) -> Iterator[str]:
-    """Yield the tips of protected branches that a commit builds on and differs from only in ``file``."""
-    tips = git_output(file.parent, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES)
-    for line in tips.splitlines():
-        tip, _, ref = line.partition(" ")
-        if protects(_branch_name(ref)) and git_output(file.parent, "merge-base", tip, commit) == tip:
-            changed = git_output(file.parent, "diff", "--name-only", "--relative", tip, commit).splitlines()
-            whole = git_output(file.parent, "diff", "--name-only", tip, commit).splitlines()
-            if changed == [file.name] and len(whole) == 1:
-                yield tip
+def _list_tips(folder: Path, protects: Callable[[str], bool]) -> list[str]:
+    listed = git_output(folder, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES).splitlines()
+    return list(dict.fromkeys(tip for tip, ref in map(str.split, listed) if protects(_branch_name(ref))))
 
 
 def may_miss_revocations(folder: Path, policy: Policy) -> bool:
-    """Return whether the git clone fetches only some of the protected branches, as with ``--single-branch``.
-
-    The gate could then miss the revocation of an override on another branch.
-    """
+    """Return whether the clone fetches only some of the protected branches, as with ``--single-branch``."""
     fetched = git_output(folder, "config", "--get-all", "remote.origin.fetch").split()
     sources = {one.lstrip("+").partition(":")[0].removeprefix(_HEADS) for one in fetched}
     others = set(policy.branches).difference(policy.default_branches, sources)
@@ -76,25 +67,25 @@ def may_miss_revocations(folder: Path, policy: Policy) -> bool:
 
 def versions_with_revocations(file: Path, policy: Policy) -> Iterator[bytes]:
     """Yield each version of the overrides file that may hold a revocation, from reviewed branches and their history."""
-    listed = git_output(file.parent, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES).splitlines()
-    tips = dict.fromkeys(tip for tip, ref in map(str.split, listed) if policy.reviews(_branch_name(ref)))
-    if not tips:
+    if not (tips := _list_tips(file.parent, policy.reviews)):
         return
     path = f":(literal){file.name}"
     past = git_output(
         file.parent, "log", "--first-parent", f"--max-count={_MAX_VERSIONS}", "--format=%H", *tips, "--", path
     ).split()
     found = git_output(file.parent, "grep", "-lzFw", "-e", "revoked", *dict.fromkeys((*tips, *past)), "--", path)
-    for commit in (name.partition(":")[0] for name in found.split("\0") if name):
-        yield run_git(file.parent, "cat-file", "blob", f"{commit}:./{file.name}").stdout
+    yield from _read_versions([name.partition(":")[0] for name in found.split("\0") if name], file)
 
 
 def earlier_versions(commit: str, file: Path) -> Iterator[bytes]:
     """Yield a file's content at each change up to a commit, oldest first. A shallow clone gives fewer versions."""
-    listed = git_output(
-        file.parent, "log", "--full-history", f"--max-count={_MAX_VERSIONS}", "--format=%H", commit, "--", file.name
-    )
-    for revision in reversed(listed.splitlines()):
-        shown = run_git(file.parent, "cat-file", "blob", f"{revision}:./{file.name}")
-        if shown.returncode == 0:
-            yield shown.stdout
+    log = ("log", "--full-history", "--reverse", f"--max-count={_MAX_VERSIONS}", "--format=%H", commit, "--", file.name)
+    return _read_versions(git_output(file.parent, *log).split(), file)
+
+
+def _read_versions(commits: Sequence[str], file: Path) -> Iterator[bytes]:
+    request = os.fsencode("".join(f"{commit}:./{file.name}\n" for commit in commits))
+    output = io.BytesIO(run_git(file.parent, "cat-file", "--batch=%(objectsize)", stdin=request).stdout if commits else b"")
+    while header := output.readline().strip():
+        if header.isdigit():  # otherwise the commit deleted the file
+            yield output.read(int(header) + 1)[:-1]

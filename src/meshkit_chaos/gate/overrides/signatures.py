@@ -19,25 +19,13 @@ def check_signatures(entries: Iterable[Override], allowed_signers: Path) -> tupl
 
 
 def _verify_signature(entry: Override, allowed_signers: Path) -> SignatureCheck:
-    """Verify one override's signature with ``ssh-keygen``."""
     if not _PRINCIPAL.fullmatch(entry.approver):
         return SignatureCheck(override=entry.id, problem=f"{entry.approver!r} is not a valid signer name")
     with tempfile.TemporaryDirectory(prefix="meshkit-chaos-") as folder:
         signature = Path(folder) / "override.sig"
         signature.write_text(entry.proof.reference.rstrip("\n") + "\n", encoding="utf-8")
-        command = [
-            "ssh-keygen",
-            "-Y",
-            "verify",
-            "-f",
-            str(allowed_signers),
-            "-I",
-            entry.approver,
-            "-n",
-            SIGNATURE_NAMESPACE,
-            "-s",
-            str(signature),
-        ]
+        signer = ("-f", str(allowed_signers), "-I", entry.approver)
+        command = ["ssh-keygen", "-Y", "verify", *signer, "-n", SIGNATURE_NAMESPACE, "-s", str(signature)]
         try:
             done = subprocess.run(command, input=entry.statement(), capture_output=True, check=False, timeout=_TIMEOUT_S)
         except (OSError, subprocess.TimeoutExpired) as error:

@@ -14,15 +14,9 @@ from meshkit_chaos.base.clock import format_iso
 from meshkit_chaos.base.formatting import format_list
 from meshkit_chaos.gate.decision.limits import completed_cleanly, has_late_measurement
 from meshkit_chaos.gate.model import RejectionCode
-from meshkit_chaos.gate.overrides.model import (
-    Override,
-    Overrides,
-    SignatureCheck,
-    has_second_approver,
-    is_same_person,
-    is_too_broad,
-)
-from meshkit_chaos.gate.overrides.renewals import SECOND_APPROVER_FROM
+from meshkit_chaos.gate.output.wording import format_labels
+from meshkit_chaos.gate.overrides.model import Override, Overrides, SignatureCheck, is_same_person, is_too_broad
+from meshkit_chaos.gate.overrides.renewals import count_renewals, lacks_second_approver
 from meshkit_chaos.gate.regression.comparison import find_objective
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
@@ -44,20 +38,22 @@ def check_override(
     """Return why an override may not be used, whatever the results are, or None if it may."""
     if entry.id in file.revoked:
         return OverrideRejection("revoked", f"{REVOKED_PREFIX}{file.revoked[entry.id]}")
-    return (
-        _check_source(entry, file, subject)
-        or _check_scope_and_approvers(entry)
-        or _check_applicability(entry, subject, now=now, checked=checked)
-    )
+    if rejection := _check_source(entry, file, subject):
+        return rejection
+    if is_too_broad(entry):
+        sentence = "it is not limited to one objective of one scenario of one build, or it lasts too long"
+        return OverrideRejection("too-broad", sentence)
+    if is_same_person(entry.author, entry.approver):
+        return OverrideRejection("self-approved", f"{entry.author} cannot approve their own override")
+    rejection = _check_applicability(entry, subject, now=now, checked=checked)
+    if not rejection and lacks_second_approver(file, entry):  # last, because counting reads the file's whole history
+        sentence = f"renewal {count_renewals(file, entry)} needs a second approver, who must be a third person"
+        return OverrideRejection("second-renewal", sentence)
+    return rejection
 
 
 def _check_source(entry: Override, file: Overrides, subject: Subject) -> OverrideRejection | None:
-    """Reject a gate override that was read from the commit under test, an unprotected branch or an incomplete clone."""
-    if (
-        not subject.inferred
-        and _is_commit_under_test(file.commit.strip().lower(), subject)
-        and subject.matches_labels(entry.subject)
-    ):
+    if not subject.inferred and _is_commit_under_test(file.commit, subject) and subject.matches_labels(entry.subject):
         return OverrideRejection("tested-commit", f"it was read from the commit under test, {file.commit}")
     if file.instead or not file.is_approved(entry):
         where = file.instead or "an unreviewed commit"
@@ -67,9 +63,8 @@ def _check_source(entry: Override, file: Overrides, subject: Subject) -> Overrid
         return OverrideRejection("unprotected", "it was not read from a protected branch; pass --overrides-ref")
     if file.partial_clone:
         fetch = "git remote set-branches origin '*' && git fetch origin"
-        return OverrideRejection(
-            "unprotected", f"it may have been revoked on a branch that this clone does not fetch; run: {fetch}"
-        )
+        sentence = f"it may have been revoked on a branch that this clone does not fetch; run: {fetch}"
+        return OverrideRejection("unprotected", sentence)
     return None
 
 
@@ -79,31 +74,15 @@ def _is_commit_under_test(commit: str, subject: Subject) -> bool:
     return any(name and commit and (commit.startswith(name) or name.startswith(commit)) for name in names)
 
 
-def _check_scope_and_approvers(entry: Override) -> OverrideRejection | None:
-    """Reject an override that is too broad, is approved by its author, or lacks a required second approver."""
-    if is_too_broad(entry):
-        return OverrideRejection(
-            "too-broad", "it is not limited to one objective of one scenario of one build, or it lasts too long"
-        )
-    if is_same_person(entry.author, entry.approver):
-        return OverrideRejection("self-approved", f"{entry.author} cannot approve their own override")
-    if entry.renewal >= SECOND_APPROVER_FROM and not has_second_approver(entry):
-        return OverrideRejection(
-            "second-renewal", f"renewal {entry.renewal} needs a second approver, who must be a third person"
-        )
-    return None
-
-
 def _check_applicability(
     entry: Override, subject: Subject, *, now: int, checked: Mapping[str, SignatureCheck]
 ) -> OverrideRejection | None:
-    """Reject an override that is not valid at this time, is for another build, or has a bad signature."""
     if not subject.matches_labels(entry.subject):
         but_for_cluster = subject.matches_labels({key: value for key, value in entry.subject.items() if key != "cluster"})
         hint = "; remove `cluster` to apply the override to the whole release" if but_for_cluster else ""
         if entry.subject.get("commit") in subject.movable:
             hint = "; that name can move to another commit, so write the override again with the commit's hash"
-        return OverrideRejection("other-subject", f"it is for {_format_labels(entry.subject)}{hint}")
+        return OverrideRejection("other-subject", f"it is for {format_labels(entry.subject)}{hint}")
     if entry.created > now:
         return OverrideRejection("not-yet", f"it was created at {format_iso(entry.created)}, which is in the future")
     if entry.expires <= now:
@@ -113,7 +92,6 @@ def _check_applicability(
 
 
 def describe_approver_proof(entry: Override, checked: Mapping[str, SignatureCheck]) -> str:
-    """Describe how the identity of an override's approver was verified."""
     found = checked.get(entry.id)
     if found is not None and found.signer:
         return f"signed by {found.signer}, and the signature was verified"
@@ -175,7 +153,6 @@ def longest_compared_time(results: Iterable[PastScenario], objective: str) -> fl
 
 
 def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> OverrideRejection | None:
-    """Reject a gate override if any run's recovery time is unmeasured, or is longer than the override accepts."""
     assert entry.accept.within is not None
     for outcome in outcomes:
         if outcome.hi is None:
@@ -186,8 +163,3 @@ def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> 
                 "beyond", f"it accepts {entry.accept}, but {outcome.sentence or 'a longer time was measured'}"
             )
     return None
-
-
-def _format_labels(pairs: Mapping[str, str]) -> str:
-    """Format labels as ``key=value, key=value``."""
-    return ", ".join(f"{key}={value}" for key, value in pairs.items())

@@ -22,12 +22,16 @@ from meshkit_chaos.history.projects.identity import detect_project
 from meshkit_chaos.scenario.input_files import build_document_error, read_document
 from meshkit_chaos.scenario.project.lookup import current_project
 from meshkit_chaos.slo.json_codec import to_plain_data
-lazy from meshkit_chaos.gate.log.audit import GateLog, verify_log
-lazy from meshkit_chaos.gate.overrides.model import has_second_approver
-lazy from meshkit_chaos.gate.overrides.renewals import SECOND_APPROVER_FROM, snapshots_from_log
-lazy from meshkit_chaos.gate.policy.loader import load_overrides, parse_overrides
+lazy from meshkit_chaos.gate.log.audit import GateLog, read_log
+lazy from meshkit_chaos.gate.overrides.renewals import (
+    count_renewals,
+    lacks_second_approver,
+    list_logged_overrides,
+    with_history,
+)
+lazy from meshkit_chaos.gate.policy.loader import load_overrides
 lazy from meshkit_chaos.gate.policy.model import is_protected_branch
-lazy from meshkit_chaos.gate.reading import read_policy, with_renewal_counts
+lazy from meshkit_chaos.gate.reading import read_policy, read_timeline
 lazy from meshkit_chaos.scenario.yaml.insertion import append_under_key
 lazy from meshkit_chaos.scenario.yaml.parser import parse_yaml
 
@@ -56,10 +60,7 @@ def append_entries(
 
 @contextmanager
 def _lock_directory(folder: Path) -> Iterator[int]:
-    """Hold an exclusive lock on a directory, and provide its file descriptor.
-
-    The overrides file itself cannot be locked, because it is replaced.
-    """
+    """Lock a directory, and provide its descriptor. The overrides file cannot be locked, because it is replaced."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -69,15 +70,11 @@ def _lock_directory(folder: Path) -> Iterator[int]:
 
 
 def _insert_entry(file: Path, original: str, entry: dict[str, Any], key: str) -> tuple[str, Overrides]:
-    """Add an entry to the list ``key`` in the overrides file's text, and return the new text and its overrides.
-
-    Raises DocumentError if either text is invalid, and UsageError if the entry cannot be inserted.
-    """
     existing = load_overrides(original.encode(), path=str(file))
     if existing.value is None:
         raise build_document_error(existing.errors, {str(file): original.encode()})
     try:
-        if key not in _top_level_keys(original):
+        if (root := parse_yaml(original.encode(), path="").root) and isinstance(root.data, dict) and key not in root.data:
             original = f"{original.rstrip()}\n{key}: []\n"
         text = append_under_key(original, key, _format_list_item(entry))
     except ValueError as error:
@@ -87,12 +84,6 @@ def _insert_entry(file: Path, original: str, entry: dict[str, Any], key: str) ->
     if loaded.value is None:
         raise build_document_error(loaded.errors, {str(file): text.encode()})
     return text, loaded.value
-
-
-def _top_level_keys(text: str) -> frozenset[str]:
-    """Return the top-level keys of a YAML text."""
-    root = parse_yaml(text.encode(), path="").root
-    return frozenset(root.data) if root is not None and isinstance(root.data, dict) else frozenset()
 
 
 def _read_text_strictly(file: Path) -> str:
@@ -127,45 +118,20 @@ def _format_list_item(entry: dict[str, Any]) -> str:
 
 
 def require_second_approver(overrides: Overrides, path: Path, log: Path | None) -> None:
-    """Raise UsageError if the newest override was renewed so often that it needs a second approver, and has none.
-
-    The gate also counts deleted overrides, and would reject this one after it is merged.
-    """
-    entries = verify_log(GateLog(log).read()).entries if log is not None and log.exists() else ()
-    newest = with_renewal_counts(
-        overrides,
-        path,
-        ("HEAD", "refs/remotes/origin/HEAD"),
-        [snapshots_from_log(entries, detect_project())],
-        _protected_branch_predicate(),
-    ).entries[-1]
-    if newest.renewal >= SECOND_APPROVER_FROM and not has_second_approver(newest):
+    """Raise UsageError if the gate would reject the newest override as a renewal without a second approver."""
+    try:
+        protects: Callable[[str], bool] = read_policy(current_project().policy_file, None).reviews
+    except ChaosError:
+        protects = is_protected_branch
+    written = [read_timeline(ref, path) for ref in ("HEAD", "refs/remotes/origin/HEAD")]
+    file = with_history(overrides, written, [list_logged_overrides(read_log(log).entries, detect_project())], protects)
+    if lacks_second_approver(file, newest := file.entries[-1]):
         raise UsageError(
-            f"this is renewal {newest.renewal} of the override for {newest.scenario}, {newest.objective} (deleted overrides "
-            "count too)",
+            f"this is renewal {count_renewals(file, newest)} of the override for {newest.scenario}, {newest.objective} "
+            "(deleted overrides count too)",
             hint="add --second-approver with a third person"
             + ("" if "branch" in newest.subject else "; if the override is for another branch, add --subject branch=… instead"),
         )
-
-
-def _protected_branch_predicate() -> Callable[[str], bool]:
-    """Return a function that tests whether a git branch is protected, according to the local gate policy file.
-
-    If that file cannot be read, the function uses the default branch patterns.
-    """
-    try:
-        return read_policy(current_project().policy_file, None).reviews
-    except ChaosError:
-        return is_protected_branch
-
-
-def read_overrides_file(file: Path) -> Overrides:
-    """Load an overrides file from the working tree. Raises UsageError and DocumentError."""
-    data = read_document(file)
-    loaded = parse_overrides(data, path=str(file))
-    if loaded.value is None:
-        raise build_document_error(loaded.problems, {str(file): data})
-    return loaded.value
 
 
 def log_override(entry: Override, log: Path | None, now: int) -> None:

@@ -6,9 +6,9 @@ once. The caller reads the file and, to detect expired overrides, the clock.
 
 import hashlib
 import re
-from collections import Counter
-from collections.abc import Callable, Sequence
-from typing import Final
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache
+from typing import Final, cast
 
 from msgspec import UNSET, structs
 
@@ -19,13 +19,13 @@ from meshkit_chaos.gate.overrides.model import (
     Override,
     Overrides,
     Proof,
+    ProofKind,
     Void,
-    has_second_approver,
     is_glob,
     is_same_person,
     lacks_build_identity,
 )
-from meshkit_chaos.gate.overrides.renewals import SECOND_APPROVER_FROM, with_renewals
+from meshkit_chaos.gate.overrides.renewals import count_renewals, lacks_second_approver, with_history
 from meshkit_chaos.gate.policy.environments import list_environments
 from meshkit_chaos.gate.policy.model import (
     MAX_BASELINE_RUNS,
@@ -42,7 +42,6 @@ from meshkit_chaos.gate.policy.nightly import load_time_zone
 from meshkit_chaos.gate.policy.schema import (
     AlternativeText,
     GateText,
-    NightlyText,
     OverridesText,
     OverrideText,
     RegressionText,
@@ -107,7 +106,7 @@ def _with_project_defaults(policy: Policy, project: ProjectSettings) -> Policy:
 
 
 def _build_policy(text: GateText, *, path: str, digest: str) -> Policy:
-    """Convert a validated gate policy file into a ``Policy``, with defaults filled in."""
+    nightly = text.nightly
     return build_value(
         Policy,
         text,
@@ -119,13 +118,12 @@ def _build_policy(text: GateText, *, path: str, digest: str) -> Policy:
             for one in text.known_failures or ()
         ),
         regression=_build_regression(text.regression) if text.regression else None,
-        nightly=_build_nightly(text.nightly) if text.nightly else None,
+        nightly=nightly and build_value(Nightly, nightly, cron=nightly.cron or "", clusters=tuple(nightly.clusters or ())),
         simulated=text.simulated == "accepted",
     )
 
 
 def _build_requirement(text: RequirementText, gate: GateText) -> Requirement:
-    """Build a requirement, taking unset keys from the policy's top-level defaults."""
     defaults = build_value(Requirement, gate, id=text.id)  # the policy's top-level defaults
     failures = text.failures or gate.failures
     return build_value(
@@ -144,13 +142,7 @@ def _build_requirement(text: RequirementText, gate: GateText) -> Requirement:
     )
 
 
-def _build_nightly(text: NightlyText) -> Nightly:
-    """Convert the ``nightly`` section of a gate policy file into the nightly run's schedule."""
-    return build_value(Nightly, text, cron=text.cron or "", clusters=tuple(text.clusters or ()))
-
-
 def _build_regression(text: RegressionText) -> Regression:
-    """Convert the ``regression`` section of a gate policy file into the settings for comparing releases."""
     baseline = build_value(Baseline, text.baseline, subject=text.baseline.subject)
     return build_value(
         Regression, text, baseline=baseline, alternative=build_value(Alternative, text.alternative or AlternativeText())
@@ -158,7 +150,6 @@ def _build_regression(text: RegressionText) -> Regression:
 
 
 def _lint_policy(text: GateText, policy: Policy, *, at: Location) -> None:
-    """Report mistakes in a gate policy at the YAML location ``at``, such as a requirement that selects nothing."""
     _lint_duplicate_ids([one.id for one in text.requirements], at=at.child("requirements"))
     for number, requirement in enumerate(policy.requirements):
         place = at.child("requirements", number)
@@ -180,7 +171,6 @@ def _lint_policy(text: GateText, policy: Policy, *, at: Location) -> None:
 
 
 def _lint_environment_class(name: str | None, *, at: Location) -> None:
-    """Report an environment class that can match no run, because runs append a suffix for kind, size and platform."""
     if name and not is_glob(name) and not _RECORDED_CLASS.search(name):
         at.child("environment_class").report(
             "MC306",
@@ -190,7 +180,6 @@ def _lint_environment_class(name: str | None, *, at: Location) -> None:
 
 
 def _lint_clusters(names: Sequence[str], *, at: Location) -> None:
-    """Report cluster names that look like a glob or a list."""
     for number, name in enumerate(names):
         if is_glob(name) or re.search(r"[,;\s]", name):
             message = f"{name!r} is used literally as one cluster name"
@@ -198,7 +187,6 @@ def _lint_clusters(names: Sequence[str], *, at: Location) -> None:
 
 
 def _lint_labels(policy: Policy, labels: ScenarioLabels, *, at: Location) -> None:
-    """Warn about tags and modules in a gate policy that look like misspellings of those that the scenarios use."""
     for number, requirement in enumerate(policy.requirements):
         for key in ("modules", "tags"):
             for index, name in enumerate(getattr(requirement, key)):
@@ -208,19 +196,15 @@ def _lint_labels(policy: Policy, labels: ScenarioLabels, *, at: Location) -> Non
 
 
 def _lint_duplicate_ids(names: Sequence[str], *, at: Location) -> None:
-    """Report each id that occurs more than once in the YAML list at the location ``at``."""
-    seen: Counter[str] = Counter()
+    seen = set[str]()
     for number, name in enumerate(names):
-        seen[name] += 1
-        if seen[name] > 1:
+        if name in seen:
             at.child(number, "id").report("MC110", f"the id {name!r} is already used", hint="choose another id")
+        seen.add(name)
 
 
 def _lint_comparison(requirement: Requirement, policy: Policy, *, at: Location) -> None:
-    """Report a regression check that has no baseline, or too few runs to ever detect a regression.
-
-    This assumes the best case: one release with the maximum number of baseline runs.
-    """
+    """Report a missing baseline, or too few runs to detect a regression even against the largest possible one."""
     rules = policy.regression
     if rules is None:
         at.child("regression").report(
@@ -241,7 +225,6 @@ def _lint_comparison(requirement: Requirement, policy: Policy, *, at: Location) 
 
 
 def _lint_nightly(nightly: Nightly, *, at: Location) -> None:
-    """Report an invalid cron expression or time zone in the nightly schedule."""
     if nightly.cron:
         lint_cron(nightly.cron, at=at.child("cron"))
     else:
@@ -254,103 +237,88 @@ def _lint_nightly(nightly: Nightly, *, at: Location) -> None:
         at.child("timezone").report("MC302", lacking.message, hint=lacking.hint)
 
 
-def load_overrides(data: bytes, *, path: str, now: int | None = None) -> LoadResult[Overrides]:
-    """Parse and lint an overrides file. With ``now`` (ns since the epoch), expired overrides get a warning."""
-    composed = parse_yaml(data, path=path)
-    read = parse_overrides(data, path=path)
-    if composed.root is None or read.value is None:
-        return read
-    findings = ProblemCollector(path, composed.root)
-    at = Location(findings, ()).child("overrides")
-    for number, entry in enumerate(read.value.entries):
-        _lint_override(entry, now, at=at.child(number))
-    for number, void in enumerate(read.value.voids):
-        _lint_approver(void, at=Location(findings, ()).child("voided", number))
-    return make_load_result(read.value, (*read.problems, *findings.problems))
+def load_overrides(data: bytes, *, path: str, lints: bool = True, now: int | None = None) -> LoadResult[Overrides]:
+    """Parse an overrides file. With ``now`` (ns since the epoch), expired overrides get a warning.
 
-
-def parse_overrides(data: bytes, *, path: str) -> LoadResult[Overrides]:
-    """Parse an overrides file without checking whether its entries may be used.
-
-    The gate decides that for each override separately, and reports it by id.
+    The gate turns ``lints`` off, because it decides for each entry whether it may be used, and reports that by id.
     """
     composed = parse_yaml(data, path=path)
     if composed.root is None:
         return make_load_result(None, composed.problems)
     text, problems = validate_against_model(OverridesText, composed.root.data, root=composed.root, path=path)
-    if text is None:
-        return make_load_result(None, merge_with_yaml_problems(composed, problems))
-    findings = ProblemCollector(path, composed.root)
-    _lint_duplicate_ids([one.id for one in text.overrides], at=Location(findings, ()).child("overrides"))
-    revoked = {one.id: f"{one.by}: {one.reason}" for one in text.revoked or ()}
-    _lint_revoked([*revoked], [one.id for one in text.overrides], at=Location(findings, ()).child("revoked"))
-    voids = tuple(Void(**void.model_dump()) for void in text.voided or ())
-    value = Overrides(entries=tuple(map(_build_override, text.overrides)), voids=voids, source=path, revoked=revoked)
-    return make_load_result(with_renewals(value), merge_with_yaml_problems(composed, (*problems, *findings.problems)))
+    findings, file = ProblemCollector(path, composed.root), text and with_history(_build_overrides(text, path))
+    if file is not None:
+        at, names = Location(findings, ()), [entry.id for entry in file.entries]
+        _lint_duplicate_ids(names, at=at.child("overrides"))
+        unknown = file.revoked.keys() - names  # a typo would leave the override in force
+        for number, name in (pair for pair in enumerate(file.revoked) if pair[1] in unknown):
+            message = f"there is no override {name!r} to revoke"
+            at.child("revoked", number, "id").report("MC315", message, hint=at.suggest(name, names))
+        if lints:
+            _lint_entries(file, now, at=at)
+    return make_load_result(file, merge_with_yaml_problems(composed, (*problems, *findings.problems)))
 
 
-def _lint_revoked(revoked: Sequence[str], names: Sequence[str], *, at: Location) -> None:
-    """Report revocations of unknown ids, because a typo would leave the override in force."""
-    for number, name in enumerate(revoked):
-        if name not in names:
-            at.child(number, "id").report("MC315", f"there is no override {name!r} to revoke", hint=at.suggest(name, names))
+def parse_versions(versions: Iterable[bytes]) -> Iterator[Overrides]:
+    """Yield the entries and revocations in past versions of an overrides file. An item that they share is parsed once."""
+
+    @cache
+    def parse(data: bytes) -> Overrides | None:
+        if (root := parse_yaml(data, path="").root) is None or not isinstance(root.data, dict):
+            return None
+        text, _ = validate_against_model(OverridesText, {"version": 1, "overrides": []} | root.data, root=root, path="")
+        return text and _build_overrides(text, "")
+
+    for data in versions:
+        parts = list(map(parse, _split_into_items(data)))
+        files = list(filter(None, parts if all(parts) else [parse(data)]))  # an item may refer to another one's anchor
+        revoked = {name: why for file in files for name, why in file.revoked.items()}
+        yield Overrides(entries=tuple(entry for file in files for entry in file.entries), revoked=revoked)
+
+
+def _split_into_items(data: bytes) -> Iterator[bytes]:
+    """Yield a document for each item of a top-level block list, and one for each other top-level key."""
+    sections = re.split(rb"(?m)^(?=\w)", re.sub(rb"(?m)^(#.*|---)\n", b"", data))
+    for section in filter(bytes.strip, sections):
+        if first := re.match(rb"(\w+:\s*\n(?: *#.*\n)*)( *- )", section):
+            yield from (first[1] + item for item in re.split(rb"(?m)^(?=%b)" % first[2], section[first.end(1) :])[1:])
+        else:
+            yield section
+
+
+def _build_overrides(text: OverridesText, path: str) -> Overrides:
+    voids = tuple(Void(**dict(void)) for void in text.voided or ())
+    revoked = {entry.id: f"{entry.by}: {entry.reason}" for entry in text.revoked or ()}
+    return Overrides(entries=tuple(map(_build_override, text.overrides)), voids=voids, source=path, revoked=revoked)
 
 
 def _build_override(text: OverrideText) -> Override:
-    """Convert one validated entry of the overrides file into an ``Override``."""
-    return build_value(
-        Override,
-        text,
-        id=text.id,
-        subject=text.subject,
-        scenario=text.scenario,
-        objective=text.objective,
-        accept=Accepted(
-            within=text.accept.within, failing_runs=text.accept.failing_runs, failing_nights=text.accept.failing_nights or UNSET
-        ),
-        reason=text.reason,
-        ticket=text.ticket,
-        author=text.author,
-        approver=text.approver,
-        created=text.created,
-        expires=text.expires,
-        proof=_build_proof(text),
-    )
+    limits = text.accept
+    accept = Accepted(within=limits.within, failing_runs=limits.failing_runs, failing_nights=limits.failing_nights or UNSET)
+    kind, reference = next((pair for pair in text.proof or () if pair[1] is not None), ("none", ""))
+    proof = Proof(kind=cast("ProofKind", kind), reference=reference)
+    return Override(**dict(text) | {"accept": accept, "proof": proof, "second_approver": text.second_approver or ""})
 
 
-def _build_proof(text: OverrideText) -> Proof:
-    """Convert an override's ``proof`` key into the evidence of its approver's identity."""
-    proof = text.proof
-    if proof is None:
-        return Proof()
-    if proof.signature is not None:
-        return Proof(kind="signature", reference=proof.signature)
-    if proof.review is not None:
-        return Proof(kind="review", reference=proof.review)
-    return Proof(kind="environment", reference=proof.environment or "")
-
-
-def _lint_override(entry: Override, now: int | None, *, at: Location) -> None:
-    """Report an override that is too broad, self-approved, expired, or lacks a required second approver."""
-    for key in ("scenario", "objective"):
-        if is_glob(getattr(entry, key)):
-            at.child(key).report("MC311", f"{getattr(entry, key)!r} is a glob; expected a single {key}")
-    if lacks_build_identity(entry):
-        at.child("subject").report(
-            "MC311", "the subject has neither `commit` nor `digest`, so the override would apply to more than one build"
-        )
-    if entry.expires - entry.created > MAX_OVERRIDE_DURATION.ns:
-        at.child("expires").report("MC311", f"`expires` is more than {MAX_OVERRIDE_DURATION} after `created`")
-    _lint_approver(entry, at=at)
-    if entry.renewal >= SECOND_APPROVER_FROM and not has_second_approver(entry):
-        at.report(
-            "MC314",
-            f"this is renewal {entry.renewal} of the override for {entry.scenario}, {entry.objective}, so it needs a second "
-            "approver",
-            hint="add `second_approver`",
-        )
-    if now is not None and entry.expires <= now:
-        at.child("expires").report("MC313", f"the override {entry.id} has expired")
+def _lint_entries(file: Overrides, now: int | None, *, at: Location) -> None:
+    for number, void in enumerate(file.voids):
+        _lint_approver(void, at=at.child("voided", number))
+    for number, entry in enumerate(file.entries):
+        place = at.child("overrides", number)
+        for key in ("scenario", "objective"):
+            if is_glob(getattr(entry, key)):
+                place.child(key).report("MC311", f"{getattr(entry, key)!r} is a glob; expected a single {key}")
+        if lacks_build_identity(entry):
+            message = "the subject has neither `commit` nor `digest`, so the override would apply to more than one build"
+            place.child("subject").report("MC311", message)
+        if entry.expires - entry.created > MAX_OVERRIDE_DURATION.ns:
+            place.child("expires").report("MC311", f"`expires` is more than {MAX_OVERRIDE_DURATION} after `created`")
+        _lint_approver(entry, at=place)
+        if lacks_second_approver(file, entry):
+            message = f"this is renewal {count_renewals(file, entry)} of the override for {entry.scenario}, {entry.objective}"
+            place.report("MC314", f"{message}, so it needs a second approver", hint="add `second_approver`")
+        if now is not None and entry.expires <= now:
+            place.child("expires").report("MC313", f"the override {entry.id} has expired")
 
 
 def _lint_approver(entry: Override | Void, *, at: Location) -> None:

@@ -1,4 +1,4 @@
-"""The data model of a gate policy, with all defaults filled in. Points in time are ns since the epoch."""
+"""A gate policy with all defaults filled in. ``schema`` describes the keys. Points in time are ns since the epoch."""
 
 import re
 from collections.abc import Mapping
@@ -21,23 +21,14 @@ SEVERITIES: Final = ("low", "medium", "high", "critical")
 
 
 class Alternative(Struct, frozen=True, kw_only=True):
-    """The hypothetical regression for which the statistical power of a comparison with earlier releases is reported.
-
-    ``fails``: the failure rate of a new run. ``slower``: the probability that a new run is slower than an old one.
-    """
+    """The hypothetical regression for which a comparison's power is reported."""
 
     fails: Ratio = Ratio(0.5)
     slower: Ratio = Ratio(0.9)
 
 
 class Baseline(Struct, frozen=True, kw_only=True):
-    """The settings that select the earlier runs that a build is compared with.
-
-    ``subject``: the labels that those runs must have. ``releases_by``: the label that distinguishes releases; if empty, all
-    runs are one release. ``releases``: the number of newest releases to use. ``lag``: the minimum age of a run. ``until``:
-    excludes runs from this time on, such as the day on which the release branch was cut. ``at_least``: the minimum number of
-    runs in a release.
-    """
+    """The settings that select the earlier runs that a build is compared with."""
 
     subject: dict[str, str]
     releases_by: str = ""
@@ -48,10 +39,7 @@ class Baseline(Struct, frozen=True, kw_only=True):
 
 
 class Regression(Struct, frozen=True, kw_only=True):
-    """The settings for comparing a build with earlier releases.
-
-    ``false_alarms`` applies to one objective of one scenario in one decision.
-    """
+    """The settings for comparing a build with earlier releases."""
 
     false_alarms: Ratio = Ratio(0.01)
     effect: Ratio = Ratio(0.2)
@@ -63,10 +51,7 @@ class Regression(Struct, frozen=True, kw_only=True):
 
 
 class Nightly(Struct, frozen=True, kw_only=True):
-    """The schedule on which the gate expects a nightly run.
-
-    ``subject``: the labels that an invocation needs to count as that run. ``clusters``: a run is expected from each.
-    """
+    """The schedule on which the gate expects a nightly run."""
 
     cron: str
     timezone: str = "UTC"
@@ -76,33 +61,20 @@ class Nightly(Struct, frozen=True, kw_only=True):
     branches: tuple[str, ...] = ()
 
     def counts(self, subject: Mapping[str, str]) -> bool:
-        """Return whether an invocation with these build labels counts as the scheduled nightly run.
-
-        Unless the schedule's own ``subject`` labels name a branch, the invocation must be on one of ``branches``.
-        """
+        """Return whether labels are the nightly run's. Unless ``subject`` names a branch, it must be one of ``branches``."""
         on_trunk = subject["branch"] in self.branches if "branch" in subject else "tag" not in subject
         return self.subject.items() <= subject.items() and (on_trunk or not self.branches or "branch" in self.subject)
 
 
 class FailureLimit(Struct, frozen=True, kw_only=True):
-    """The gate's limit on flakiness: a scenario may have failed in ``at_most`` of the last ``nights`` nightly runs.
-
-    The failures of any build count.
-    """
+    """The limit on flakiness: a scenario may have failed, in any build, on ``at_most`` of the last ``nights``."""
 
     at_most: int
     nights: int
 
 
 class Requirement(Struct, frozen=True, kw_only=True):
-    """A selection of scenarios that a release must pass, and the conditions for a pass.
-
-    ``scenarios`` are ids or globs, and an empty filter matches everything. ``objectives``: empty means all. ``severity``: the
-    minimum severity. ``at_least``: the minimum number of selected scenarios. ``environment_class``: a name or glob; empty means
-    any. ``runs``: the number of runs that must have passed. ``simulated``: simulated results count like real ones.
-    ``failures``: the limit on failed nights on the build's branch, or None if the policy sets none. ``clusters``: each must
-    pass separately, identified by the subject label ``cluster``.
-    """
+    """A selection of scenarios that a release must pass. An empty filter matches everything."""
 
     id: str
     scenarios: tuple[str, ...] = ()
@@ -152,13 +124,7 @@ class ProjectEnvironments(Struct, frozen=True, kw_only=True):
 
 
 class Policy(Struct, frozen=True, kw_only=True):
-    """A gate policy: the content of ``chaos-gate.yaml``, and where it was read from.
-
-    ``exercised_within``: by module, the longest allowed time since its last test with a fault, in an environment of
-    ``environment_class`` (a glob; empty means any). ``simulated``: a simulated environment counts for that. ``branches``: the
-    protected branches, as names or globs. ``files``: globs of the scenario files that count; empty means all. ``own_branch``:
-    the branch that the policy is read from, if git knows it. ``folder``: the policy file's directory.
-    """
+    """The content of ``chaos-gate.yaml``. It was read from ``folder``, on ``own_branch`` if git knows that."""
 
     path: str
     digest: str
@@ -193,7 +159,6 @@ class Policy(Struct, frozen=True, kw_only=True):
         return structs.replace(self, environments=environments, requirements=tuple(map(complete, self.requirements)))
 
     def with_location(self, *, folder: str, own_branch: str) -> Policy:
-        """Return the policy with the directory and branch that it was read from."""
         policy = structs.replace(self, folder=folder, own_branch=own_branch)
         nightly = policy.nightly and structs.replace(policy.nightly, branches=policy.default_branches)
         return structs.replace(policy, nightly=nightly)
@@ -229,13 +194,9 @@ class Policy(Struct, frozen=True, kw_only=True):
 
     @property
     def trunks(self) -> tuple[str, ...]:
-        """The default branches and other literally named protected branches.
-
-        Their scenario definitions apply to every build that is not on a protected branch.
-        """
+        """The protected branches that are no globs. Their scenarios apply to every build that is on no protected branch."""
         return tuple(dict.fromkeys((*self.default_branches, *self._literal_branches)))
 
 
 def is_protected_branch(branch: str, branches: tuple[str, ...] = ()) -> bool:
-    """Return whether a branch matches one of ``branches``, or one of the default patterns if there are none."""
     return any(fnmatchcase(branch, one) for one in branches or DEFAULT_PROTECTED_BRANCHES)

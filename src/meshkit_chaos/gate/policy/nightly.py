@@ -2,23 +2,19 @@
 
 from collections.abc import Sequence
 from datetime import UTC, datetime, tzinfo
-from typing import TYPE_CHECKING, Final
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+from typing import Final
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 
 from cronsim import CronSim
 
 from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.gate.policy.model import Nightly
+from meshkit_chaos.history.model import PastInvocation
 from meshkit_chaos.slo import Duration
-
-if TYPE_CHECKING:
-    from meshkit_chaos.history.model import PastInvocation
 
 CLOCK_TOLERANCE: Final = Duration.parse("5m")
 """The largest expected difference between the clocks of a scheduler and a runner."""
 _UTC_NAMES: Final = frozenset({"UTC", "Etc/UTC", "Zulu", "Etc/Zulu", "Universal", "UCT", "Etc/UCT", "Etc/Universal"})
-_COMMON_ZONES: Final = ("Europe/London", "America/New_York", "Asia/Tokyo")
-"""Zones that every time zone database contains."""
 _INSTALL_HINT: Final = (
     "install the package tzdata in the image (apk, apt-get, or pip install tzdata), or write the schedule in UTC"
 )
@@ -34,17 +30,9 @@ def load_time_zone(name: str) -> tzinfo:
     try:
         return ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, OSError) as error:
-        if any(_is_zone_available(known) for known in _COMMON_ZONES):
+        if available_timezones():
             raise ValueError(f"there is no time zone {name!r}") from error
         raise CannotRun(f"this machine has no time zone data, so it cannot resolve {name}", hint=_INSTALL_HINT) from error
-
-
-def _is_zone_available(name: str) -> bool:
-    """Return whether this machine's time zone database contains the named zone."""
-    try:
-        return ZoneInfo(name) is not None
-    except ZoneInfoNotFoundError, ValueError, OSError:
-        return False
 
 
 def last_due_time(nightly: Nightly, *, now: int) -> int | None:

@@ -6,7 +6,7 @@ source of the JSON Schemas and of the reference.
 
 import re
 from datetime import UTC, datetime
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import Field, PlainValidator, model_validator
 from pydantic_core import PydanticCustomError
@@ -58,7 +58,6 @@ def parse_instant_ns(text: str) -> int:
 
 
 def _validate_instant(value: Any) -> int:
-    """Convert a date or time string to ns since the epoch, or raise a pydantic validation error."""
     if not isinstance(value, str):
         raise PydanticCustomError(
             "quantity", "{said}", {"said": f"expected a date or time, got {describe_value(value)}", "hint": ""}
@@ -75,6 +74,14 @@ Instant = Annotated[
     json_schema_type("instant", type="string", pattern=r"^[0-9]{4}-[0-9]{2}-[0-9]{2}([T ].+)?$"),
 ]
 _OBJECTIVE_OR_CAUSE = "The id of the objective, or of another cause such as `member.crashed`. Globs are not allowed."
+
+
+def _require_one_key[Model: StrictModel](model: Model, *, hint: str = "") -> Model:
+    *others, last = values = dict(model)
+    if len(given := [key for key, value in values.items() if value is not None]) == 1:
+        return model
+    message = f"expected one of {', '.join(others)} and {last}, got {' and '.join(given) or 'none'}"
+    raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": hint})
 
 
 class AlternativeText(StrictModel):
@@ -242,11 +249,8 @@ class IntermittentText(StrictModel):
     )
 
     @model_validator(mode="after")
-    def _require_a_bound(self) -> IntermittentText:
-        if any(dict(self).values()):
-            return self
-        message = "expected at least one of within, anomalies and failing_nights, got none"
-        raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": "for example, intermittent: {within: 9s}"})
+    def _check_keys(self) -> Self:
+        return self if any(dict(self).values()) else _require_one_key(self, hint="for example, intermittent: {within: 9s}")
 
 
 class KnownFailureText(StrictModel):
@@ -332,13 +336,8 @@ class AcceptedText(StrictModel):
     )
 
     @model_validator(mode="after")
-    def _require_exactly_one_key(self) -> AcceptedText:
-        """Validate that exactly one key is set."""
-        given = [key for key in ("within", "failing_runs", "failing_nights") if getattr(self, key) is not None]
-        if len(given) == 1:
-            return self
-        message = f"expected one of within, failing_runs and failing_nights, got {' and '.join(given) or 'none'}"
-        raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": "for example, accept: {within: 9s}"})
+    def _check_keys(self) -> Self:
+        return _require_one_key(self, hint="for example, accept: {within: 9s}")
 
 
 class ProofText(StrictModel):
@@ -353,13 +352,8 @@ class ProofText(StrictModel):
     signature: Text | None = optional_key("The approver's SSH signature of the output of `gate override --statement`.")
 
     @model_validator(mode="after")
-    def _require_exactly_one_key(self) -> ProofText:
-        """Validate that exactly one of ``review``, ``environment`` and ``signature`` is set."""
-        given = [name for name in ("review", "environment", "signature") if getattr(self, name) is not None]
-        if len(given) == 1:
-            return self
-        message = f"expected one of review, environment and signature, got {' and '.join(given) or 'none of them'}"
-        raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": ""})
+    def _check_keys(self) -> Self:
+        return _require_one_key(self)
 
 
 class OverrideText(StrictModel):

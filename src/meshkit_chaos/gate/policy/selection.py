@@ -19,28 +19,16 @@ def selects_by_filter(requirement: Requirement) -> bool:
     return not requirement.scenarios or any(map(is_glob, requirement.scenarios))
 
 
-def select_scenarios(
-    requirement: Requirement, known: Iterable[PastScenario], *, unknown: Iterable[str] = ()
-) -> tuple[str, ...]:
-    """Return the ids of the scenarios that a requirement covers, explicitly named ones first.
-
-    ``known`` may hold several results of one scenario. ``unknown``: announced scenarios whose labels are not known. They are
-    selected whenever the requirement could cover them.
-    """
-    found = {one.scenario for one in known if _matches_filters(requirement, one)}
-    found |= {name for name in unknown if not requirement.scenarios or _matches_id_patterns(requirement, name)}
+def select_scenarios(requirement: Requirement, known: Iterable[PastScenario]) -> tuple[str, ...]:
+    """Return the ids of the scenarios that a requirement covers, explicitly named ones first."""
+    found = {result.scenario for result in known if _matches_filters(requirement, result)}
     return tuple(dict.fromkeys((*explicit_scenarios(requirement), *sorted(found))))
-
-
-def _matches_id_patterns(requirement: Requirement, scenario: str) -> bool:
-    """Return whether a scenario id matches any of the ids or globs that a gate requirement lists."""
-    return any(fnmatchcase(scenario, pattern) for pattern in requirement.scenarios)
 
 
 def _matches_filters(requirement: Requirement, result: PastScenario) -> bool:
     """Return whether a result matches every filter that a requirement sets. False if it sets none."""
     conditions = (
-        (requirement.scenarios, _matches_id_patterns(requirement, result.scenario)),
+        (requirement.scenarios, any(fnmatchcase(result.scenario, pattern) for pattern in requirement.scenarios)),
         (requirement.tags, have_common_name(requirement.tags, result.tags)),
         (requirement.modules, have_common_name(requirement.modules, result.modules)),
         (requirement.severity, _severity_rank(result.severity) >= _severity_rank(requirement.severity)),
@@ -70,19 +58,13 @@ def in_required_class(requirement: Requirement, result: PastScenario) -> bool:
 
 
 def is_simulated_result(result: PastScenario) -> bool:
-    """Return whether a result is no evidence about a real build, because it was simulated.
-
-    A pass is simulated if any run was. Any other result is simulated if all runs that recorded binaries were.
-    """
+    """A pass is simulated if any run was. Any other result is simulated if all runs that recorded binaries were."""
     flags = [run.simulated for run in result.runs if run.binaries]
     return bool(flags) and (any(flags) if result.verdict == "pass" else all(flags))
 
 
 def counts_as_exercise(policy: Policy, result: PastScenario) -> bool:
-    """Return whether a result shows that the code modules its scenario covers were tested with a fault.
-
-    The run must have injected a fault, in an environment that the gate policy accepts.
-    """
+    """Return whether a result tested its scenario's modules with a fault, in an environment that the policy accepts."""
     wanted = policy.environment_class
     matches = _class_matches(wanted, result)
     return (

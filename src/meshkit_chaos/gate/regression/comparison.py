@@ -50,10 +50,7 @@ class BaselineRelease(Struct, frozen=True):
 
 
 def group_releases(results: Sequence[PastScenario], rules: Baseline) -> tuple[BaselineRelease, ...]:
-    """Group results by release, and return the newest releases that have enough runs, up to the policy's limit.
-
-    Input and output are newest first.
-    """
+    """Return the newest releases that have enough runs, up to the policy's limit. Input and output are newest first."""
     grouped: dict[str, list[PastRun]] = {}
     for result in results:
         if rules.releases_by and rules.releases_by not in result.subject:
@@ -64,18 +61,6 @@ def group_releases(results: Sequence[PastScenario], rules: Baseline) -> tuple[Ba
         BaselineRelease(name, tuple(runs[:MAX_BASELINE_RUNS])) for name, runs in grouped.items() if len(runs) >= rules.at_least
     )
     return tuple(enough)[: rules.releases]
-
-
-def compare_with_releases(
-    objective: str, *, new: ObjectiveSample, earlier: Sequence[BaselineRelease], rules: Regression
-) -> tuple[Comparison, ...]:
-    """Compare one objective's failures and times with each earlier release. Empty if there is too little data."""
-    return compare_samples(
-        objective,
-        new=new,
-        earlier=[(release.name, measured_sample(release.runs, objective)) for release in earlier],
-        rules=rules,
-    )
 
 
 def compare_samples(
@@ -94,10 +79,7 @@ def compare_samples(
 
 
 def measured_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
-    """Count the runs that measured an objective and those that did not pass, and collect their recovery times.
-
-    The times of failed runs are left out, so that a slow release does not become the standard.
-    """
+    """The times of failed runs are left out, so that a slow release does not become the standard."""
     outcomes = ((run, find_objective(run, objective)) for run in runs)
     seen = [
         found for run, found in outcomes if found and (found.verdict in ("pass", "fail") or has_late_measurement(run, found))
@@ -107,10 +89,7 @@ def measured_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
 
 
 def candidate_sample(results: Iterable[PastScenario], objective: str, *, failures_accepted: bool) -> ObjectiveSample:
-    """Count the runs of the build under test like those of a baseline.
-
-    A run that measured nothing counts as the worst possible time, so that losing evidence never helps.
-    """
+    """A run of the build that measured nothing counts as the worst possible time, so that losing evidence never helps."""
     runs = [run for result in results for run in result.runs]
     measured = measured_sample(runs, objective)
     lost = len(runs) - measured.runs
@@ -120,7 +99,6 @@ def candidate_sample(results: Iterable[PastScenario], objective: str, *, failure
 
 
 def find_objective(run: PastRun, name: str) -> PastObjective | None:
-    """Return the outcome of the named objective in a past run, or None if the run does not have that objective."""
     return next((one for one in run.objectives if one.name == name), None)
 
 
@@ -160,6 +138,9 @@ def _compare_times(
     test = rank_test(old.times, ranked)
     before, after = interval_median(old.times, upper=True), interval_median(new.times, upper=False)
     is_large = after > before * (1 + rules.effect.value)
+    at_least = "unbounded" if after >= WORST_TIME.lo else format_lower_bound(int(after))
+    at_most = "unbounded" if before == float("inf") else format_upper_bound(int(before))
+    pairs = f"{count_slower_pairs(old.times, new.times)} of {format_count(len(old.times) * len(new.times), 'pair')} of runs"
     return Comparison(
         objective=objective,
         kind="time",
@@ -171,22 +152,5 @@ def _compare_times(
         least=test.least,
         power=rank_power(level, old_runs=len(old.times), new_runs=len(ranked), slower=rules.alternative.slower.value),
         worse=test.p <= level and is_large,
-        sentence=f"median at least {_format_lower_bound(after)}; at most {_format_upper_bound(before)} in {release}; "
-        f"{_describe_slower_pairs(old, new)}",
+        sentence=f"median at least {at_least}; at most {at_most} in {release}; clearly slower in {pairs}",
     )
-
-
-def _describe_slower_pairs(old: ObjectiveSample, new: ObjectiveSample) -> str:
-    """Describe in how many pairs of a new and an old run the new run is certainly slower."""
-    pairs = len(old.times) * len(new.times)
-    return f"clearly slower in {count_slower_pairs(old.times, new.times)} of {format_count(pairs, 'pair')} of runs"
-
-
-def _format_lower_bound(ns: float) -> str:
-    """Format the lower bound of a duration in ns, or return ``unbounded`` if it stands for a missing measurement."""
-    return "unbounded" if ns >= WORST_TIME.lo else format_lower_bound(int(ns))
-
-
-def _format_upper_bound(ns: float) -> str:
-    """Format the upper bound of a duration in ns, or return ``unbounded`` if it is infinite."""
-    return "unbounded" if ns == float("inf") else format_upper_bound(int(ns))

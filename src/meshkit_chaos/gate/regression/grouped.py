@@ -15,7 +15,13 @@ from meshkit_chaos.base.formatting import format_count, format_duration
 from meshkit_chaos.gate.model import Comparison
 from meshkit_chaos.gate.policy.model import MAX_BASELINE_RUNS, Regression
 from meshkit_chaos.gate.policy.required import Place
-from meshkit_chaos.gate.regression.comparison import candidate_sample, compare_with_releases, find_objective, group_releases
+from meshkit_chaos.gate.regression.comparison import (
+    candidate_sample,
+    compare_samples,
+    find_objective,
+    group_releases,
+    measured_sample,
+)
 from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.trends.statistics import fisher_min_p_value
 from meshkit_chaos.history.views.injection_windows import FIXED_OFFSET, distinct_windows, filter_by_window
@@ -33,10 +39,7 @@ class Shortfall(Struct, frozen=True):
 def _find_shortfall(
     comparisons: Sequence[Comparison], results: Sequence[PastScenario], rules: Regression, prefix: str
 ) -> Shortfall:
-    """Work out how many more runs of the build, or of the baseline, are needed to detect a regression.
-
-    ``comparisons`` are of one objective, and all of them are underpowered.
-    """
+    """Work out how many more runs of the build, or of the baseline, one objective's underpowered comparisons need."""
     if distinct_windows(results) == (FIXED_OFFSET,):
         return Shortfall(f"{prefix}runs with a fixed --offset are not compared", tuple(results), rules.baseline.at_least)
     if not comparisons:
@@ -58,10 +61,7 @@ def _find_shortfall(
 
 
 def _can_detect_regression(level: float, old_runs: int, new_runs: int, rules: Regression) -> bool:
-    """Return whether these numbers of runs are enough to detect a regression at the significance ``level``.
-
-    They are if the worst outcome would be significant: all new runs fail, or all are slower than all old runs.
-    """
+    """Return whether the worst outcome would be significant: all new runs fail, or all are slower than all old runs."""
     failures = (
         new_runs >= rules.minimum_failures and fisher_min_p_value(old_failures=0, old_runs=old_runs, new_runs=new_runs) <= level
     )
@@ -139,7 +139,6 @@ def compare_objective(
 
 
 def _group_by_place(case: ComparedBuild, results: Sequence[PastScenario]) -> dict[Place, list[PastScenario]]:
-    """Group results by required place. Other results are left out."""
     groups = {place: [one for one in results if one.invocation in ran] for place, ran in case.places.items()}
     return {place: group for place, group in groups.items() if group}
 
@@ -160,19 +159,16 @@ def _compare_by_window(
     rules: Regression,
     prefix: str,
 ) -> list[Comparison]:
-    """Test new runs for a regression against earlier runs with the same environment class and injection window.
-
-    The injection window is the period in which a run injects its fault at a random offset. Runs with a fixed offset are not
-    compared. ``new`` holds results of a single class. ``prefix`` is prepended to the text of each comparison.
-    """
+    """Compare runs of one environment class with the earlier ones of each injection window. A fixed offset has none."""
     old = _follow_objective_rename(_filter_by_class(earlier, new[0].environment_class), objective, new)
     windows = [window for window in distinct_windows(new) if window >= 0]
 
     def compare(window: int, parts: int) -> tuple[Comparison, ...]:
         """Compare the runs of one window, as one of ``parts`` tests."""
         sample = candidate_sample(filter_by_window(new, window), objective, failures_accepted=objective in case.accepted)
-        before = group_releases(filter_by_window(old, window), rules.baseline)
-        return compare_with_releases(objective, new=sample, earlier=before, rules=_split_false_alarms(rules, parts))
+        releases = group_releases(filter_by_window(old, window), rules.baseline)
+        before = [(release.name, measured_sample(release.runs, objective)) for release in releases]
+        return compare_samples(objective, new=sample, earlier=before, rules=_split_false_alarms(rules, parts))
 
     parts = _count_possible_alarms(windows, lambda window: compare(window, 1))
     found = [one for window in windows for one in compare(window, parts)]
@@ -210,23 +206,17 @@ def _match_renamed_indicator(old: Sequence[PastObjective], new: Sequence[PastObj
 
 
 def _filter_by_class(results: Sequence[PastScenario], environment_class: str) -> list[PastScenario]:
-    """Return the scenario results that ran in the given environment class."""
     return [one for one in results if one.environment_class == environment_class]
 
 
 def _count_possible_alarms[G, Group](groups: Sequence[G], compare: Callable[[G], Sequence[Comparison]]) -> int:
-    """Count the groups of runs that share the false alarm rate, at least 1.
-
-    A group that is too small to raise an alarm takes no share. Otherwise, one manual run would weaken the other comparisons.
-    """
+    """A group that is too small to raise an alarm takes no share of the rate, so one manual run weakens no comparison."""
     return max(1, sum(not _all_underpowered(compare(group)) for group in groups)) if len(groups) > 1 else 1
 
 
 def _split_false_alarms(rules: Regression, parts: int) -> Regression:
-    """Return the regression settings with the false alarm rate divided evenly among ``parts`` statistical tests."""
     return structs.replace(rules, false_alarms=Ratio(rules.false_alarms.value / parts))
 
 
 def _all_underpowered(comparisons: Sequence[Comparison]) -> bool:
-    """Return whether every comparison has too few runs to detect any regression."""
     return all(one.underpowered for one in comparisons)

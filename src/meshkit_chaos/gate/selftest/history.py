@@ -1,128 +1,40 @@
-"""A synthetic history that satisfies a policy, into which the self-test plants bad evidence.
-
-It contains a build, passing results for each requirement, an old release to compare with, and the scheduled nightly run. None
-of its values were measured.
-"""
+"""A made-up history that satisfies a policy: a build's passes, an old release to compare with, and the nightly run."""
 
 import re
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
-from typing import Final
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.policy.model import Policy, Requirement
+from meshkit_chaos.gate.policy.model import MAX_BASELINE_RUNS, Policy, Requirement
 from meshkit_chaos.gate.policy.nightly import last_due_time
 from meshkit_chaos.gate.policy.selection import explicit_scenarios
 from meshkit_chaos.gate.subject import Subject
-from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.history.model import PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.verdict.model import VerdictName
 
 SECOND: Final = 10**9
 SYNTHETIC_SUBJECT: Final = Subject(pairs={"commit": "planted-commit", "version": "planted"}, digests=("planted-digest",))
-SYNTHETIC_OBJECTIVE: Final = "planted-objective"
-_OLD_RUNS: Final = 60
+OTHER_COMMIT: Final = {"commit": "another-commit"}
+OTHER_BINARIES: Final = {"planted-member": "another-digest"}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SyntheticHistory:
-    """A made-up history for the gate's self-test.
-
-    ``invocation`` and ``current``: the build's one invocation and its results. ``before``: all other invocations with their
-    results. ``pruned``: the remaining summaries of pruned failures.
-    """
-
-    invocation: PastInvocation
-    current: tuple[PastScenario, ...]
-    before: tuple[tuple[PastInvocation, tuple[PastScenario, ...]], ...]
-    pruned: tuple[PastScenario, ...] = ()
-
-    def history(self) -> MemoryHistory:
-        """Return an in-memory history reader with this content."""
-        history = MemoryHistory(pruned=self.pruned)
-        for invocation, results in (*self.before, (self.invocation, self.current)):
-            history.add(invocation, results)
-        return history
-
-    def with_clusters(self, clusters: Iterable[str]) -> SyntheticHistory:
-        """Return the history with a copy of the build's results from each of these clusters."""
-        copies = []
-        for cluster in clusters:
-            own = {"invocation": f"planted-in-{cluster}", "subject": {**self.invocation.subject, "cluster": cluster}}
-            copies.append((structs.replace(self.invocation, **own), tuple(structs.replace(one, **own) for one in self.current)))
-        return replace(self, before=(*self.before, *copies))
-
-
-def build_passing_history(policy: Policy, *, now: int) -> SyntheticHistory:
-    """Build a synthetic history that meets every requirement of a policy, as far as that is possible."""
-    at = now - min(3600 * SECOND, *(one.fresh.ns // 2 for one in policy.requirements))
-    current = tuple(_passing_results(policy, at=at))
-    old = tuple(_baseline_releases(policy, current, now=now))
-    return SyntheticHistory(
-        invocation=_make_invocation("planted-current", at, subject=SYNTHETIC_SUBJECT.pairs, results=current),
-        current=current,
-        before=(*((one, ()) for one in _nightly_invocations(policy, now)), *old),
-    )
-
-
-def _nightly_invocations(policy: Policy, now: int) -> Iterator[PastInvocation]:
-    """Yield the synthetic nightly invocations that the policy's schedule expects."""
-    at = last_due_time(policy.nightly, now=now) if policy.nightly else None
-    if policy.nightly is not None and at is not None:
-        yield _make_invocation("planted-nightly", at, subject=policy.nightly.subject)
-        for name in policy.nightly.clusters:
-            yield _make_invocation(f"planted-nightly-{name}", at, subject=policy.nightly.subject | {"cluster": name})
-
-
-def _make_invocation(name: str, at: int, *, subject: dict[str, str], results: tuple[PastScenario, ...] = ()) -> PastInvocation:
-    """Build a made-up passing invocation for the gate's self-test, which lists the scenarios of ``results`` as planned."""
-    return PastInvocation(
-        invocation=name,
-        at=at,
-        subject=subject,
-        verdict="pass",
-        environment="clean",
-        sentence="planted",
-        tool="planted",
-        file_digest="planted",
-        announced=tuple(one.scenario for one in results),
-    )
-
-
-def _passing_results(policy: Policy, *, at: int) -> Iterator[PastScenario]:
-    """Yield one made-up passing result for each scenario that a gate policy's requirements select, for its self-test.
-
-    A scenario that several requirements select gets one result that satisfies all of them.
-    """
-    made: dict[str, PastScenario] = {}
+def list_passes(policy: Policy, *, now: int) -> list[PastScenario]:
+    """Return the build's pass of each scenario, which satisfies all the requirements that name it."""
+    at = now - min(3600 * SECOND, *(requirement.fresh.ns // 2 for requirement in policy.requirements))
+    naming: dict[str, list[Requirement]] = {}
     for requirement in policy.requirements:
-        for name in _scenario_ids_for(requirement):
-            objectives = requirement.objectives or (SYNTHETIC_OBJECTIVE,)
-            result = _passing_result(name, requirement, policy, at=at, objectives=objectives)
-            earlier = made.get(name)
-            if earlier is not None:
-                every = tuple(dict.fromkeys((*earlier.objectives, *objectives)))
-                run_count = max(len(earlier.runs), len(result.runs))
-                result = structs.replace(
-                    _passing_result(name, requirement, policy, at=at, objectives=every, runs=run_count),
-                    environment_class=earlier.environment_class,
-                    tags=tuple({*earlier.tags, *result.tags}),
-                )
-            made[name] = result
-    yield from made.values()
+        for name in _invent_ids(requirement):
+            naming.setdefault(name, []).append(requirement)
+    return [_make_pass(name, requirements, policy, at=at) for name, requirements in naming.items()]
 
 
-def _scenario_ids_for(requirement: Requirement) -> tuple[str, ...]:
-    """Return scenario ids that satisfy a gate requirement, for the self-test.
-
-    They are the ids that it names, and enough invented matching ids to reach its minimum count.
-    """
-    wanted = dict.fromkeys(explicit_scenarios(requirement))
-    globs = [pattern for pattern in requirement.scenarios if pattern not in wanted] or ["*"]
-    missing = max(requirement.at_least - len(wanted), 0 if wanted else 1)
-    made = (name_matching_glob(globs[0], f"{requirement.id}-{number}") for number in range(missing))
-    return tuple(dict.fromkeys((*wanted, *made)))
+def _invent_ids(requirement: Requirement) -> tuple[str, ...]:
+    """Return the ids that a requirement names, and enough others that match it to reach its minimum count."""
+    named = explicit_scenarios(requirement)
+    pattern = next((pattern for pattern in requirement.scenarios if pattern not in named), "*")
+    numbers = range(requirement.at_least - len(named))
+    return *named, *(name_matching_glob(pattern, f"{requirement.id}-{number}") for number in numbers)
 
 
 def name_matching_glob(pattern: str, word: str) -> str:
@@ -131,19 +43,8 @@ def name_matching_glob(pattern: str, word: str) -> str:
     return text.replace("*", word, 1).replace("*", "")
 
 
-def _passing_result(
-    name: str,
-    requirement: Requirement,
-    policy: Policy,
-    *,
-    at: int,
-    objectives: tuple[str, ...],
-    runs: int | None = None,
-) -> PastScenario:
-    """Build a synthetic result of one scenario that satisfies the requirement."""
-    environment_class = name_matching_glob(requirement.environment_class, "planted") or "planted"
-    count = runs or requirement.runs
-    return PastScenario(
+def _make_pass(name: str, requirements: Sequence[Requirement], policy: Policy, *, at: int) -> PastScenario:
+    result = PastScenario(
         invocation="planted-current",
         scenario=name,
         title=name,
@@ -152,73 +53,83 @@ def _passing_result(
         at=at,
         subject=SYNTHETIC_SUBJECT.pairs,
         environment="clean",
-        environment_class=environment_class,
-        severity=requirement.severity or "critical",
-        modules=tuple(dict.fromkeys((*requirement.modules, *policy.exercised_within))),
-        tags=requirement.tags,
-        objectives=dict.fromkeys(objectives, "pass"),
-        runs=tuple(make_passing_run(number, objectives, environment_class=environment_class) for number in range(count)),
+        environment_class=name_matching_glob(requirements[0].environment_class, "planted") or "planted",
+        severity=requirements[-1].severity or "critical",
+        modules=(*(module for each in requirements for module in each.modules), *policy.exercised_within),
+        tags=tuple(tag for each in requirements for tag in each.tags),
+        objectives={objective: "pass" for each in requirements for objective in each.objectives or ["planted-objective"]},
     )
+    return _with_passing_runs(result, max(requirement.runs for requirement in requirements))
 
 
-def make_passing_run(number: int, objectives: tuple[str, ...], *, environment_class: str, name: str = "new") -> PastRun:
-    """Build a synthetic passing run whose objectives take just over a second, varied by ``number``."""
-    took = SECOND + (number * 37 % 97) * 10**6
-    return PastRun(
-        run=f"planted-{name}-{number}",
-        number=number,
-        verdict="pass",
-        outcome="completed",
-        environment="clean",
-        started=0,
-        ended=0,
-        environment_class=environment_class,
-        plan_digest="planted",
-        journal_digest="planted",
-        seed=number,
-        tool="planted",
-        binaries={"planted-member": "planted-digest" if name == "new" else "another-digest"},
-        objectives=tuple(
-            PastObjective(name=one, verdict="pass", sentence="planted", lo=took, hi=took, limit=100 * SECOND)
-            for one in objectives
-        ),
-    )
-
-
-def _baseline_releases(
-    policy: Policy, current: tuple[PastScenario, ...], *, now: int
-) -> Iterator[tuple[PastInvocation, tuple[PastScenario, ...]]]:
-    """Yield one synthetic earlier release with many runs, if the policy has a regression check."""
-    if policy.regression is None:
-        return
-    rules = policy.regression.baseline
-    before = min(rules.until if rules.until is not None else now, now - rules.lag.ns)
-    subject = {**dict.fromkeys([rules.releases_by] if rules.releases_by else [], "planted-old"), **rules.subject}
-    subject["commit"] = "another-commit"
-    results = tuple(
-        structs.replace(
-            one,
-            invocation="planted-old",
-            at=before - SECOND,
-            subject=subject,
-            runs=tuple(
-                make_passing_run(number, tuple(one.objectives), environment_class=one.environment_class, name="old")
-                for number in range(_OLD_RUNS)
+def _with_passing_runs(result: PastScenario, count: int) -> PastScenario:
+    """Give a result runs whose objectives take just over a second."""
+    times = (SECOND + (number * 37 % 97) * 10**6 for number in range(count))
+    runs = (
+        PastRun(
+            run=f"{result.invocation}-{number}",
+            number=number,
+            verdict="pass",
+            outcome="completed",
+            environment="clean",
+            started=0,
+            ended=0,
+            environment_class=result.environment_class,
+            plan_digest="planted",
+            journal_digest="planted",
+            seed=number,
+            tool="planted",
+            binaries={"planted-member": "planted-digest"},
+            objectives=tuple(
+                PastObjective(name=name, verdict="pass", sentence="planted", lo=took, hi=took, limit=100 * SECOND)
+                for name in result.objectives
             ),
         )
-        for one in current
+        for number, took in enumerate(times)
     )
-    yield _make_invocation("planted-old", before - SECOND, subject=subject, results=results), results
+    return structs.replace(result, runs=tuple(runs))
+
+
+def list_baseline(policy: Policy, passes: Iterable[PastScenario], *, now: int) -> list[PastScenario]:
+    """Return the results of an earlier release with many runs, if the policy compares releases."""
+    if policy.regression is None:
+        return []
+    rules = policy.regression.baseline
+    at = min(rules.until or now, now - rules.lag.ns) - SECOND
+    subject = ({rules.releases_by: "planted-old"} if rules.releases_by else {}) | rules.subject | OTHER_COMMIT
+    old = (structs.replace(result, invocation="planted-old", at=at, subject=subject) for result in passes)
+    return [with_runs(_with_passing_runs(result, MAX_BASELINE_RUNS), binaries=OTHER_BINARIES) for result in old]
+
+
+def list_nightly_invocations(policy: Policy, *, now: int) -> Iterator[PastInvocation]:
+    """Yield the invocations that the policy's schedule expects."""
+    if (nightly := policy.nightly) and (at := last_due_time(nightly, now=now)):
+        for labels in ({}, *({"cluster": name} for name in nightly.clusters)):
+            yield make_invocation(f"planted-nightly-{labels}", at, nightly.subject | labels)
+
+
+def make_invocation(name: str, at: int, subject: dict[str, str]) -> PastInvocation:
+    texts = dict.fromkeys(("sentence", "tool", "file_digest"), "planted")
+    return PastInvocation(invocation=name, at=at, subject=subject, verdict="pass", environment="clean", announced=(), **texts)
+
+
+def in_cluster(result: PastScenario, cluster: str) -> PastScenario:
+    return structs.replace(result, invocation=f"planted-in-{cluster}", subject=result.subject | {"cluster": cluster})
+
+
+def with_runs(result: PastScenario, **changes: Any) -> PastScenario:
+    return structs.replace(result, runs=tuple(structs.replace(run, **changes) for run in result.runs))
+
+
+def with_objectives(result: PastScenario, **changes: Any) -> PastScenario:
+    runs = (
+        structs.replace(run, objectives=tuple(structs.replace(objective, **changes) for objective in run.objectives))
+        for run in result.runs
+    )
+    return structs.replace(result, runs=tuple(runs))
 
 
 def with_verdict(result: PastScenario, verdict: VerdictName) -> PastScenario:
     """Return the result with this verdict on itself, its runs and its objectives, and without measured times."""
-    runs = tuple(
-        structs.replace(
-            run,
-            verdict=verdict,
-            objectives=tuple(structs.replace(found, verdict=verdict, lo=None, hi=None) for found in run.objectives),
-        )
-        for run in result.runs
-    )
-    return structs.replace(result, verdict=verdict, objectives=dict.fromkeys(result.objectives, verdict), runs=runs)
+    result = with_objectives(with_runs(result, verdict=verdict), verdict=verdict, lo=None, hi=None)
+    return structs.replace(result, verdict=verdict, objectives=dict.fromkeys(result.objectives, verdict))
