@@ -124,10 +124,10 @@ class PolicyRepository(Repository):
 
     def carry_out(self, commit: str, line: str) -> None:
         if override := re.search(r" gate override s (.+?) --", line):
-            self.merge_override(line)
+            self.merge_entry(line)
             self.overridden |= {(commit, name) for name in override[1].split() if "--failing-nights" not in line}
         elif " history invalidate " in line:
-            self.tool(*shlex.split(line.replace("…", "undecided"))[1:])
+            self.merge_entry(line)
         else:
             self.run(commit, *shlex.split(line.rpartition("meshkit-chaos ")[2]))
 
