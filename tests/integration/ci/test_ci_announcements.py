@@ -34,15 +34,51 @@ def shared(team):
     return team.folder / "history"
 
 
-def test_a_lost_result_closes_the_gate_until_the_suggested_run(team):
-    """The earlier pass stops counting."""
-    assert team.night() == (0, 0)
-    announce(team)
-    assert team.ci("gate") == 2
+def test_a_lost_result_closes_the_gate_until_it_is_voided(team, monkeypatch):
+    """The next night's pass and report do not answer for it."""
+    for number in (1, 2):
+        monkeypatch.setenv("BUILD_URL", f"https://ci.example/{number}")
+        announce(team)
+    assert team.night() == (0, 2)
     (item,) = blocking_items()
-    assert (item["code"], item["rule"]) == ("missing", 4)
-    assert run([*shlex.split(item["commands"][0])[1:], "--out=chaos-results/again"]) == 0
-    assert team.ci("report") == 0, team.log
+    assert (item["code"], item["rule"], "ci.example/1" in item["sentence"]) == ("missing", 4, True)
+    monkeypatch.chdir(team.source)
+    assert run([*shlex.split(item["commands"][0].partition(" --")[0])[1:], "--reason=lost", "--by=ann", "--approver=bo"]) == 0
+    team.push()
+    team.start_job()
+    assert team.ci("gate") == 0, team.log
+
+
+def test_a_cancelled_pipelines_report_answers_its_announcement(team, shared, monkeypatch):
+    """It has no results, and its build is not the pipeline's commit. A later pass then opens the gate."""
+    team.push()
+    monkeypatch.setenv("BUILD_URL", "https://ci.example/1")
+    announce(team, "--build=HEAD~1")
+    assert (team.ci("report", "--no-gate"), team.ci("gate")) == (2, 2)
+    monkeypatch.setenv("BUILD_URL", "https://ci.example/2")
+    assert team.night() == (0, 0), team.log
+
+
+def test_a_rerun_of_only_the_scenario_job_is_refused(team, monkeypatch):
+    """Its failure could get lost unnoticed."""
+    team.share_history_in_directory()
+    monkeypatch.setenv("BUILD_URL", "https://ci.example/1")
+    announce(team)
+    monkeypatch.setenv("GITHUB_RUN_ATTEMPT", "2")
+    assert (team.ci("run"), "rerun all jobs" in team.log) == (2, True)
+    assert (team.ci("start"), team.ci("run")) == (0, 0), team.log
+
+
+@pytest.mark.parametrize(("branch", "fails", "stored"), [("main", True, 1), ("main", False, 0), ("feature", True, 0)])
+def test_an_on_demand_run_stores_only_a_protected_commits_failure(team, branch, fails, stored):
+    """Without `keep`, nothing else enters the history."""
+    team.share_history_in_directory()
+    if fails:
+        team.slow_down()
+    team.push(branch)
+    team.start_job(branch)
+    assert (team.ci("run", "--trigger=on-demand"), team.ci("report", "--no-gate", "--failures-only")) == (fails, 0), team.log
+    assert len(list(team.folder.glob("history/**/records/**/*.gz"))) == stored
 
 
 @pytest.mark.sample(1)
@@ -62,7 +98,7 @@ def test_a_history_on_a_server_stores_announcements(team, monkeypatch, kind):
 
 
 def test_one_lost_cluster_closes_the_gate(team):
-    """An on-demand run of that cluster opens it, and affects no other cluster."""
+    """After the pipeline's report, an on-demand run of that cluster opens it, and affects no other cluster."""
     team.share_history_in_directory()
     team.add_settings(CLUSTERS)
     commit = team.push()
@@ -98,6 +134,7 @@ def test_only_the_scenarios_that_will_run_are_announced(team):
 
 def test_a_given_build_is_announced_instead_of_the_pipelines_commit(team, shared):
     """The pipeline's own commit can still be released."""
+    team.edit("simulated-mesh.yaml", "election: 1500ms", "election: 1400ms")
     team.push()
     assert team.night() == (0, 0)
     announce(team, "--build=HEAD~1")
@@ -110,17 +147,6 @@ def test_a_pull_request_announces_nothing(team, shared, monkeypatch):
     monkeypatch.setenv("CI_PIPELINE_SOURCE", "merge_request_event")
     announce(team, "--trigger=nightly")
     assert not list(shared.rglob("announcements"))
-
-
-def test_a_pipeline_does_not_answer_for_one_that_was_announced_later(team, monkeypatch):
-    """They overlap, so the first one's pass is newer than the second announcement."""
-    team.share_history_in_directory()
-    for number in (1, 2):
-        monkeypatch.setenv("BUILD_URL", f"https://ci.example/{number}")
-        announce(team)
-    for number, code in ((1, 2), (2, 0)):
-        monkeypatch.setenv("BUILD_URL", f"https://ci.example/{number}")
-        assert team.night() == (0, code)
 
 
 def test_a_backtest_ignores_later_announcements(team, shared, capsys):

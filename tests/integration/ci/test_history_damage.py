@@ -141,7 +141,7 @@ def test_each_kind_of_file_is_damaged_in_turn(team, remote, slack, seed):
         if kind in ONLY_NIGHTLY and not thorough():
             continue
         how = DAMAGES[(seed + number) % 3]
-        if (kind, how) == ("runs records", "delete"):
+        if (kind, how) == ("runs records", "delete") and isinstance(remote, Bucket):
             how = "truncate"  # nothing can show that a result existed if all its files are gone
         for folder in kind.split():
             names = sorted(name for name in files if name.startswith(folder))

@@ -15,66 +15,32 @@ from tests.support.gate.gate_commands import (
     imported_run,
     merge_suggested_override,
 )
-from tests.support.gate.git_repository import commit_and_push, git, start_repository
+from tests.support.gate.git_repository import commit_all, commit_and_push, commit_fix, git, start_repository
 from tests.support.gate.sample_project import FAST, MESH, POLICY, ROUTES, SLOW, write_scenarios
 from tests.support.run.in_process_cli import command
 
 
-@pytest.mark.sample(2)
-@pytest.mark.parametrize(
-    ("merge", "policy", "blocks"),
-    [
-        ("merge --no-ff --no-commit pr", "", True),
-        ("status", "", False),
-        ("merge --no-ff --no-commit pr", "failures: {at_most: 0, nights: 10}\n", False),
-    ],
-)
-def test_a_timing_dependent_failure_is_merged_with_its_branch(tmp_path, monkeypatch, merge, policy, blocks):
-    """One lucky pass on main does not clear it. It is not one of main's failing nights, though."""
-    start_repository(tmp_path, monkeypatch, policy)
+def test_a_deleted_branchs_failure_follows_its_squash_and_nothing_else(tmp_path, monkeypatch):
+    """The clone lacks the failing commit, so only the history knows what it changed. That is none of main's failing nights."""
+    start_repository(tmp_path, monkeypatch)
     git("checkout", "-qb", "pr")
-    Path("bug").write_text("1")
-    commit_and_push()
+    Path("naïve name.c").write_text("bug\n")
+    failed = commit_all("Add a bug")
     Path("mesh.yaml").write_text(MESH % SLOW)
     imported_ci_run("--spread", "3s", branch="pr")
-    Path("mesh.yaml").write_text(MESH % FAST)
-    Path("notes").write_text("1")
-    commit_and_push()
-    git("checkout", "-q", "main")
-    git(*merge.split())
-    commit_and_push()
+    git("checkout", "-qf", "main")
+    for words in ("branch -qD pr", "reflog expire --expire=now --all", "prune"):
+        git(*words.split())
+    commit_fix()
     imported_run("--spread", "3s")
-    assert blocking_codes() == ({"a": "failed"} if blocks else {})
-    if blocks:
-        imported_run("--spread", "3s", "--repeat", "11")
-        assert gate_decision()["open"]
-
-
-def fail_on_a_branch(content):
-    """Commit ``content`` to the file ``code`` on the branch ``pr``, record a timing-dependent failure, and return to main."""
-    git("checkout", "-qb", "pr")
-    Path("code").write_bytes(content)
-    commit = commit_and_push()
-    Path("mesh.yaml").write_text(MESH % SLOW)
-    imported_run("--spread", "3s", branch="pr")
-    git("checkout", "-q", "--", "mesh.yaml")
-    git("checkout", "-q", "main")
-    return commit
-
-
-def test_a_failure_of_a_deleted_branch_counts_until_the_build_has_passed_enough_runs(tmp_path, monkeypatch):
-    """The clone lacks the failing commit, so the branch may have been squashed."""
-    start_repository(tmp_path, monkeypatch)
-    failed = fail_on_a_branch(b"bug\n")
-    git("branch", "-qD", "pr")
-    git("update-ref", "-d", "refs/remotes/origin/pr")
-    git("reflog", "expire", "--expire=now", "--all")
-    git("gc", "-q", "--prune=now")
+    assert gate_decision()["open"]
+    Path("naïve name.c").write_text("bug\n")
+    commit_and_push()
     imported_run("--spread", "3s")
     (item,) = gate_decision()["items"]
-    assert item["code"] == "failed"
-    assert failed[:12] in item["sentence"]
-    imported_run("--spread", "3s", "--repeat", "11")
+    assert (item["rule"], failed[:12] in item["sentence"]) == (6, True)
+    Path("chaos-gate.yaml").write_text(POLICY + "failures: {at_most: 0, nights: 10}\n")
+    commit_and_push()
     assert gate_decision()["open"]
 
 
@@ -105,13 +71,6 @@ def test_a_branch_cannot_hide_failed_runs_with_retries(tmp_path, monkeypatch, wa
         )
         merge_suggested_override(build)
     assert gate_decision(build)["open"]
-
-
-def test_a_run_records_the_files_of_its_commit(tmp_path, monkeypatch):
-    """The gate needs them once a squash has replaced the commit."""
-    start_repository(tmp_path, monkeypatch)
-    started = json.loads(Path(imported_run(), "invocation.jsonl").read_text().splitlines()[0])
-    assert git("rev-parse", "HEAD^{tree}") in json.dumps(started)
 
 
 @pytest.mark.sample(1)

@@ -6,7 +6,7 @@ import pytest
 
 from meshkit_chaos.base.errors import ChaosError
 from meshkit_chaos.gate.overrides.writer import append_entries
-from meshkit_chaos.gate.policy.loader import load_overrides
+from meshkit_chaos.gate.policy.loader import load_overrides, parse_versions
 from tests.support.gate.override_drafts import make_entry
 
 
@@ -43,3 +43,35 @@ def test_file_with_an_anchor_is_left_unchanged_with_a_paste_hint(tmp_path: Path,
     loaded = load_overrides(pasted.encode(), path="x").value
     assert loaded is not None
     assert [one.id for one in loaded.entries] == ["accepted-0", "accepted-1"]
+
+
+ITEM = (
+    "{id: %s, subject: {commit: c1}, scenario: s, objective: o, accept: {within: 9s}, reason: %s, ticket: t, author: ann, "
+    'approver: bo, created: "2026-11-01", expires: "2026-11-08"}'
+)
+FIRST, SECOND = ITEM % ("a", "r"), ITEM % ("b", "r")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"# Ours\n---\nversion: 1\noverrides:\n  # old\n  - {FIRST}\n\n# new\n  - {SECOND}\n"
+        "revoked:\n- {id: a, by: c, reason: x}\n",
+        f"overrides:\r\n- {FIRST}\r\n- {SECOND}\r\nversion: 1\r\n",
+        f"version: 1\noverrides: [\n  {FIRST},\n  {SECOND}]\n",
+        f"{{version: 1,\noverrides: [{FIRST}, {SECOND}]}}\n",
+        f"version: 1\noverrides:\n  - {ITEM % ('a', '&why slow')}\n  - {ITEM % ('b', '*why')}\n",
+    ],
+    ids=["comments", "CRLF", "flow list", "flow mapping", "anchor"],
+)
+def test_a_past_version_has_the_entries_of_the_whole_file(text):
+    """Its items are parsed one by one where that is possible."""
+    whole, (past,) = load_overrides(text.encode(), path="o.yaml", lints=False).value, parse_versions([text.encode()])
+    assert (len(past.entries), past.entries, past.revoked) == (2, whole.entries, whole.revoked)
+
+
+def test_past_versions_share_their_parsed_items():
+    """Otherwise the gate's time would grow with the square of their number."""
+    texts = (f"version: 1\noverrides:\n  - {FIRST}\n{more}".encode() for more in ("", f"  - {SECOND}\n"))
+    older, newer = parse_versions(texts)
+    assert older.entries[0] is newer.entries[0]

@@ -1,0 +1,59 @@
+"""Tests that ``gate check`` is safe without options: it trusts neither the build's own rules nor another version's verdicts."""
+
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from meshkit_chaos import check_gate
+from tests.support.gate.gate_commands import gate_decision, imported_ci_run, imported_run
+from tests.support.gate.git_repository import commit_all, commit_and_push, git, start_repository
+from tests.support.gate.sample_project import LAX, MESH, SLOW, write_scenarios
+from tests.support.run.in_process_cli import command
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    start_repository(tmp_path, monkeypatch)
+
+
+def test_a_branch_cannot_raise_its_own_limit():
+    """Its own rules apply only where ``origin`` has none, and the decision then says so."""
+    git("checkout", "-qb", "pr")
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    write_scenarios("a", limit=LAX)
+    build = commit_all("Raise the limit")
+    imported_run(branch="pr")
+    assert (gate_decision(refs=())["exit_code"], check_gate({"commit": build}).open) == (1, False)
+    git("update-ref", "-d", "refs/remotes/origin/main")
+    decision = gate_decision(refs=())
+    assert (decision["open"], "working tree" in decision["notes"][-1]) == (True, True)
+
+
+def test_a_void_counts_once_origin_has_it():
+    """The same person cannot approve it."""
+    build = git("rev-parse", "HEAD")
+    imported_run()
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    imported_ci_run()
+    git("checkout", "-q", "mesh.yaml")
+    void = ("history", "invalidate", gate_decision(refs=())["items"][0]["evidence"], "--reason=a port was in use", "--by=ann")
+    assert (command(*void, "--approver=Ann").code, command(*void, "--approver=bo").code) == (4, 0)
+    assert not gate_decision(build, refs=())["open"]
+    commit_and_push()
+    assert gate_decision(build, refs=())["open"]
+
+
+def test_the_verdict_in_the_index_is_not_trusted():
+    """Here another version has indexed a failure as a pass."""
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    commit_and_push()
+    imported_run()
+    with closing(sqlite3.connect(next(Path("chaos-history").glob("*.sqlite")))) as index:
+        tables = [
+            name for (name,) in index.execute("SELECT name FROM sqlite_master WHERE type = 'table' AND sql LIKE '%verdict %'")
+        ]
+        index.executescript(";".join(f"UPDATE {name} SET verdict = 'pass'" for name in tables))
+    assert gate_decision(refs=())["exit_code"] == 1
+    assert command("history", "verify").code == 0
