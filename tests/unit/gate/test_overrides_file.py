@@ -49,14 +49,14 @@ ITEM = (
     "{id: %s, subject: {commit: c1}, scenario: s, objective: o, accept: {within: 9s}, reason: %s, ticket: t, author: ann, "
     'approver: bo, created: "2026-11-01", expires: "2026-11-08"}'
 )
+REVOKED = "revoked:\n- {id: a, by: c, reason: x}\n"
 FIRST, SECOND = ITEM % ("a", "r"), ITEM % ("b", "r")
 
 
 @pytest.mark.parametrize(
     "text",
     [
-        f"# Ours\n---\nversion: 1\noverrides:\n  # old\n  - {FIRST}\n\n# new\n  - {SECOND}\n"
-        "revoked:\n- {id: a, by: c, reason: x}\n",
+        f"# Ours\n---\nversion: 1\noverrides:\n  # old\n  - {FIRST}\n\n# new\n  - {SECOND}\n{REVOKED}",
         f"overrides:\r\n- {FIRST}\r\n- {SECOND}\r\nversion: 1\r\n",
         f"version: 1\noverrides: [\n  {FIRST},\n  {SECOND}]\n",
         f"{{version: 1,\noverrides: [{FIRST}, {SECOND}]}}\n",
