@@ -16,7 +16,7 @@ from msgspec import structs
 from meshkit_chaos.gate.evaluation import evaluate_gate
 from meshkit_chaos.gate.evidence.sources import Sources
 from meshkit_chaos.gate.overrides.model import Overrides
-from meshkit_chaos.gate.policy.loader import load_policy, parse_overrides
+from meshkit_chaos.gate.policy.loader import load_overrides, load_policy
 from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.gate.policy.schema import parse_instant_ns
 from meshkit_chaos.gate.subject import Subject
@@ -171,7 +171,7 @@ def _morning(team: Team, night: int, now: int) -> None:
 
 def _overrides() -> Overrides:
     text = WAIVER.replace("COMMIT", _subject(36)["commit"])
-    value = parse_overrides(text.encode(), path="chaos-overrides.yaml").value
+    value = load_overrides(text.encode(), path="chaos-overrides.yaml", lints=False).value
     assert value is not None
     return structs.replace(value, source="chaos-overrides.yaml", commit="f" * 40, protected=True)
 

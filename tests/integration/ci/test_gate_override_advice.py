@@ -67,7 +67,7 @@ def test_an_override_does_not_cover_an_unmeasured_result_elsewhere(team, gate, s
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("limit", ["", "failures: {at_most: 0, nights: 10}"])
-def test_the_override_for_a_night_accepts_no_failure_of_the_build(team, gate, limit):
+def test_the_override_for_a_night_accepts_no_failure_of_the_build(team, gate, limit, monkeypatch):
     """That failure happened before the override was written, but was imported afterwards."""
     team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    {limit}')
     team.slow_down()
@@ -76,6 +76,7 @@ def test_the_override_for_a_night_accepts_no_failure_of_the_build(team, gate, li
     team.edit("simulated-mesh.yaml", "5600ms", "1500ms")
     build = team.push()
     team.edit("simulated-mesh.yaml", "1500ms", "5500ms")
+    monkeypatch.setenv("CI", "true")  # a local edit would blame no commit
     assert run([*NIGHT.split(), "--out=chaos-results"]) == 1
     team.git("restore", ".")
     record(NIGHT)

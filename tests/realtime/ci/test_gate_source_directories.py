@@ -27,11 +27,11 @@ def test_a_fix_in_either_directory_makes_a_new_build(team, gate, broken, capsys)
 
 
 def test_a_failure_follows_both_directories_to_another_commit(team, gate, tmp_path):
-    """The newer commit changes neither of them, and passes by luck."""
+    """The newer commit changes only documentation, and passes by luck."""
     write_project(broken="")
     Path("conf/main.sh").write_text(f"test ! -e {tmp_path}/lucky && {BUG}")
     assert record(RUN + team.push()) == 1
     (tmp_path / "lucky").touch()
-    Path("tool.py").write_text("More")
+    Path("notes.md").write_text("More")
     assert record(RUN + team.push()) == 0
     assert "the same system failed" in str(gate())

@@ -164,7 +164,7 @@ def test_the_build_parameter_alone_opens_the_gate(agent: Agent, repository: Star
     """An older commit runs on every cluster, and its results are stored. Without `build`, only the first cluster runs."""
     commit = repository.push_older_build("azure")
     agent.variables["Build.SourceVersion"] = git(repository.work, "rev-parse", "HEAD").strip()
-    assert list(agent.run("chaos-on-demand.yml")) == ["chaos_1"]
+    assert list(agent.run("chaos-on-demand.yml")) == ["chaos_1", "report"]
     jobs = agent.run("chaos-on-demand.yml", {"build": commit[:12]})
     assert (list(jobs), failed_jobs(jobs)) == (["start", "chaos_1", "chaos_2", "report"], {})
     repository.tool("ci", "gate", "--trusted-branch=main", f"--subject=commit={commit}")

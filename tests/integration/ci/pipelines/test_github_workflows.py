@@ -26,7 +26,7 @@ def test_inputs_of_a_run_on_demand_are_data(forge: ActRepository) -> None:
     """An input that looks like a shell command is treated as an unknown scenario id, and is not executed."""
     hostile = "$(touch${IFS}injected) ;touch${IFS}injected"
     ended = forge.act("workflow_dispatch", "chaos-on-demand", inputs={"scenarios": hostile, "environment": LAB})
-    assert ended.jobs == {"chaos": "failure"}
+    assert ended.jobs == {"chaos": "failure", "report": "success"}
     assert "there is no scenario '$(touch${IFS}injected)'" in ended.said
     assert not list(forge.folder.rglob("injected"))
 
