@@ -7,7 +7,7 @@ parameters: # Azure requires a value for each parameter, so a single space stand
   - {name: environment, type: string, default: (default), values: ["(default)", "src/meshkit_chaos/demo/etcd-lab.yaml"], displayName: "Where to run (default: the first, or all with build)"}
   - {name: repeats, type: string, default: " ", displayName: The maximum number of runs per scenario}
   - {name: seed, type: string, default: " ", displayName: "The seed (default: random)"}
-  - {name: keep, type: string, default: "no", values: ["no", "yes"], displayName: "Count the results for the release gate, pass or fail"}
+  - {name: keep, type: string, default: "no", values: ["no", "yes"], displayName: "Count all results for the release gate, not only a protected commit's failures"}
 jobs:
   - ${{ if or(eq(parameters.keep, 'yes'), ne(trim(parameters.build), '')) }}:
       - job: start # Announces the run, so that the gate notices if its results are lost.
@@ -27,6 +27,9 @@ jobs:
                 CHAOS_ENVIRONMENT: ${{ parameters.environment }}
               ${{ if and(eq(parameters.environment, '(default)'), eq(trim(parameters.build), '')) }}:
                 CHAOS_ENVIRONMENT: "src/meshkit_chaos/demo/etcd-lab.yaml"
+          - publish: chaos-start
+            artifact: chaos-start-$(System.StageAttempt)-$(System.JobAttempt)
+            condition: always()
 
   - job: chaos
     ${{ if or(eq(parameters.keep, 'yes'), ne(trim(parameters.build), '')) }}:
@@ -46,21 +49,22 @@ jobs:
           repeats: ${{ parameters.repeats }}
           seed: ${{ parameters.seed }}
 
-  - ${{ if or(eq(parameters.keep, 'yes'), ne(trim(parameters.build), '')) }}:
-      - job: report # This job may write, so it never runs the code under test.
-        dependsOn: chaos
-        condition: always()
-        pool: {vmImage: ubuntu-24.04}
-        timeoutInMinutes: "30"
-        steps:
-          - template: chaos-setup.yml
-          - task: DownloadPipelineArtifact@2
-            inputs: {itemPattern: chaos-results-*/**, targetPath: $(Agent.TempDirectory)/artifacts}
-          - bash: exec meshkit-chaos ci report "$AGENT_TEMPDIRECTORY/artifacts" --trusted-branch main --no-gate
-            displayName: Store and report the results
-            env:
-              CHAOS_HISTORY: $(chaosHistory)
-              SYSTEM_ACCESSTOKEN: $(System.AccessToken)
-              CHAOS_GIT_TOKEN: $(CHAOS_GIT_TOKEN)
-              GITHUB_TOKEN: $(GITHUB_TOKEN)
-              GITHUB_REPOSITORY: $(Build.Repository.Name)
+  - job: report # This job may write, so it never runs the code under test.
+    dependsOn: chaos
+    condition: always()
+    pool: {vmImage: ubuntu-24.04}
+    timeoutInMinutes: "30"
+    steps:
+      - template: chaos-setup.yml
+      - task: DownloadPipelineArtifact@2
+        inputs: {itemPattern: chaos-results-*/**, targetPath: $(Agent.TempDirectory)/artifacts}
+      - bash: exec meshkit-chaos ci report "$AGENT_TEMPDIRECTORY/artifacts" --trusted-branch main --no-gate
+        displayName: Store and report the results
+        env:
+          CHAOS_HISTORY: $(chaosHistory)
+          SYSTEM_ACCESSTOKEN: $(System.AccessToken)
+          CHAOS_GIT_TOKEN: $(CHAOS_GIT_TOKEN)
+          GITHUB_TOKEN: $(GITHUB_TOKEN)
+          GITHUB_REPOSITORY: $(Build.Repository.Name)
+          ${{ if and(ne(parameters.keep, 'yes'), eq(trim(parameters.build), '')) }}:
+            CHAOS_FAILURES_ONLY: "true"

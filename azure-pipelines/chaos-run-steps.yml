@@ -18,10 +18,9 @@ steps:
       ${{ if eq(trim(parameters.build), '') }}:
         fetchDepth: "1"
   - template: chaos-prepare.yml
-  - ${{ if eq(parameters.trigger, 'nightly') }}:
-      - task: DownloadPipelineArtifact@2
-        continueOnError: true
-        inputs: {itemPattern: chaos-start-*/**, targetPath: $(System.DefaultWorkingDirectory)/chaos-start}
+  - task: DownloadPipelineArtifact@2
+    continueOnError: true
+    inputs: {itemPattern: chaos-start-*/**, targetPath: $(System.DefaultWorkingDirectory)/chaos-start}
   - bash: exec meshkit-chaos ci run --trusted-branch main
     displayName: Run the scenarios
     env:

@@ -8,7 +8,7 @@ on:
       environment: {type: choice, description: "Where to run (default: the first, or all with build)", options: ["(default)", "src/meshkit_chaos/demo/etcd-lab.yaml"], default: "(default)"}
       repeats: {type: string, description: The maximum number of runs per scenario}
       seed: {type: string, description: "The seed (default: random)"}
-      keep: {type: boolean, description: "Count the results for the release gate, pass or fail", default: false}
+      keep: {type: boolean, description: "Count all results for the release gate, not only a protected commit's failures", default: false}
 permissions: {}
 jobs:
   start: # Announces the run, so that the gate notices if its results are lost.
@@ -27,6 +27,9 @@ jobs:
           CHAOS_ENVIRONMENT: ${{ inputs.environment != '(default)' && inputs.environment || inputs.build == '' && 'src/meshkit_chaos/demo/etcd-lab.yaml' || '' }}
           GITHUB_TOKEN: ${{ github.token }}
           CHAOS_HISTORY: ${{ vars.CHAOS_HISTORY }}
+      - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
+        if: always()
+        with: {name: "chaos-start-${{ github.run_attempt }}", path: chaos-start, if-no-files-found: error}
 
   chaos:
     needs: start
@@ -40,6 +43,9 @@ jobs:
         with: {persist-credentials: false}
       - uses: ./.github/actions/chaos-setup
       - uses: ./.github/actions/chaos-prepare
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with: {pattern: chaos-start-*, path: chaos-start}
+        continue-on-error: true
       - run: exec meshkit-chaos ci run --trusted-branch main --trigger on-demand
         env:
           CHAOS_BUILD: ${{ inputs.build }}
@@ -56,7 +62,7 @@ jobs:
 
   report:
     needs: chaos
-    if: always() && (inputs.keep || inputs.build != '')
+    if: always()
     concurrency: {group: chaos-tell, queue: max}
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -69,5 +75,6 @@ jobs:
         with: {pattern: chaos-results-*, path: chaos-results}
       - run: meshkit-chaos ci report --trusted-branch main --no-gate
         env:
+          CHAOS_FAILURES_ONLY: ${{ !(inputs.keep || inputs.build != '') }}
           GITHUB_TOKEN: ${{ github.token }}
           CHAOS_HISTORY: ${{ vars.CHAOS_HISTORY }}
