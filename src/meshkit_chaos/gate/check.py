@@ -114,7 +114,7 @@ def deployed_digests(result: PastScenario) -> set[str]:
 
 
 _WORKING_TREE_NOTE: Final = (
-    "the policy was read from the working tree; push it, or pass --policy-ref, so that a commit cannot change its own policy"
+    "the policy was read from the working tree; pass --policy-ref so that a commit cannot change its own policy"
 )
 
 
