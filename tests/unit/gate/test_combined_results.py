@@ -62,10 +62,11 @@ def check(rules, *results, limit=5, lax=(), subject=SUBJECT, overrides=None, env
         for one in results
     }
     defined = DefinedScenario(scenario=required, file=FILE, commit="", was="old", where="on main")
-    details = RunDetails(checks="fail", cause=cause) if cause else None
+    details = RunDetails(checks="fail", cause=cause)
     stored = (
         structs.replace(
-            one, runs=tuple(structs.replace(run, details=details) if run.verdict == "fail" else run for run in one.runs)
+            one,
+            runs=tuple(structs.replace(run, details=details) if cause and run.verdict == "fail" else run for run in one.runs),
         )
         for one in results
     )

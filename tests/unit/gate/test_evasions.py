@@ -134,7 +134,8 @@ def test_future_result_blocks_until_it_is_voided(golden) -> None:
     """A result from a clock that was ahead is reported with the command that lets the gate open."""
     ahead, later = make_result("pass", hours=-48), make_result("pass", hours=1)
     item = make_decision(make_history(ahead, later)).items[0]
-    assert (item.code, item.sentence) == ("stale", golden)
+    assert item.code == "stale"
+    assert item.sentence == golden
     assert f"history invalidate {ahead.invocation} " in item.commands[0]
     assert make_decision(make_history(ahead, later), file=make_voids(ahead.invocation)).open
 

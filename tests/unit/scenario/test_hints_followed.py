@@ -43,7 +43,7 @@ DECISIONS: Final = (
         "placeholders"
     ),
     (
-        r"raise `runs`, or `false_alarms`|another person must approve the override|add `second_approver`|"
+        r"raise `runs`, or `false_alarms`|another person must approve it|add `second_approver`|"
         r"use the channel's keys "
         "for credentials instead"
     ),

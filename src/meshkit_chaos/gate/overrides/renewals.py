@@ -11,9 +11,9 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.log.audit import LogEntry
 from meshkit_chaos.gate.overrides.model import MAX_OVERRIDE_DURATION, Override, OverrideRecord, Overrides, has_second_approver
 from meshkit_chaos.history.projects.identity import Project, area_of
+lazy from meshkit_chaos.gate.log.audit import LogEntry
 
 SECOND_APPROVER_FROM: Final = 2
 """The renewal from which one approver is no longer enough."""

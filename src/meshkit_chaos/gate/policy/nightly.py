@@ -9,8 +9,8 @@ from cronsim import CronSim
 
 from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.gate.policy.model import Nightly
-from meshkit_chaos.history.model import PastInvocation
 from meshkit_chaos.slo import Duration
+lazy from meshkit_chaos.history.model import PastInvocation
 
 CLOCK_TOLERANCE: Final = Duration.parse("5m")
 """The largest expected difference between the clocks of a scheduler and a runner."""
