@@ -69,7 +69,6 @@ def review_overrides(build: Build, overrides: Overrides, checked: Iterable[Signa
 
 
 def decide_cases(cases: Sequence[Case], overrides: ReviewedOverrides) -> Iterator[Ruling]:
-    """Decide each case."""
     valid = [entry for entry in overrides.file.entries if overrides.rejected[entry.id] is None]
     waived = [(case, find_waivers(case, valid)) for case in cases]
     # Results do not expire while an override accepts one of this build's failures.

@@ -247,8 +247,8 @@ class Sources:
                 ResultQuery(since=self._since, newest=MAX_DIGEST_RESULTS * self.policy.cluster_count, invalidated=True),
                 ResultQuery(verdicts=("fail",), invalidated=True),
             ]
-        stored = self._from_root(one for query in queries for one in self.reader.results(query))
-        found = (*self._without_voided(stored), *self._pruned)
+        results = self._from_root(one for query in queries for one in self.reader.results(query))
+        found = (*self._without_voided(results), *self._pruned)
         digests = set(subject.all_digests)
         return newest_first(
             one

@@ -138,7 +138,6 @@ class GateLog:
             raise JournalUnwritable(f"{self._path} cannot be written: {error.strerror}", hint=hint) from error
 
     def _append_locked(self, descriptor: int, kind: str, body: dict[str, Any], *, at: int) -> LogEntry:
-        """Verify the locked log, cut off an unfinished last line, and write the new entry to disk."""
         chain = verify_log(self.read())
         if chain.problems:
             raise JournalUnwritable(

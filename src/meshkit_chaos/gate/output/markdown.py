@@ -93,7 +93,6 @@ def _detail_lines(decision: Decision) -> Iterator[str]:
 
 
 def _take_fitting(lines: Iterable[str], budget: int) -> list[str]:
-    """Return the leading lines that fit into ``budget`` bytes, consuming the iterable only as far as needed."""
     kept: list[str] = []
     for line in lines:
         budget -= len(line.encode()) + 1

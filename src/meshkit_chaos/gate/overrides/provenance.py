@@ -48,7 +48,6 @@ def locate_commit(ref: str, commit: str, file: Path, *, policy: Policy) -> Commi
 
 
 def _branch_name(ref: str) -> str:
-    """Return the branch name of a full ref: ``release/1.1`` for ``refs/remotes/origin/release/1.1``."""
     return ref.removeprefix(_HEADS) if ref.startswith(_HEADS) else ref.removeprefix(_REMOTES).partition("/")[2]
 
 

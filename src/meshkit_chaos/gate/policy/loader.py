@@ -8,7 +8,7 @@ import hashlib
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from msgspec import UNSET, structs
 
@@ -42,6 +42,7 @@ from meshkit_chaos.gate.policy.nightly import load_time_zone
 from meshkit_chaos.gate.policy.schema import (
     AlternativeText,
     GateText,
+    NightlyText,
     OverridesText,
     OverrideText,
     RegressionText,
@@ -106,7 +107,6 @@ def _with_project_defaults(policy: Policy, project: ProjectSettings) -> Policy:
 
 
 def _build_policy(text: GateText, *, path: str, digest: str) -> Policy:
-    nightly = text.nightly
     return build_value(
         Policy,
         text,
@@ -118,7 +118,7 @@ def _build_policy(text: GateText, *, path: str, digest: str) -> Policy:
             for one in text.known_failures or ()
         ),
         regression=_build_regression(text.regression) if text.regression else None,
-        nightly=nightly and build_value(Nightly, nightly, cron=nightly.cron or "", clusters=tuple(nightly.clusters or ())),
+        nightly=_build_nightly(text.nightly) if text.nightly else None,
         simulated=text.simulated == "accepted",
     )
 
@@ -140,6 +140,10 @@ def _build_requirement(text: RequirementText, gate: GateText) -> Requirement:
         simulated=(text.simulated or gate.simulated) == "accepted",
         failures=FailureLimit(at_most=failures.at_most, nights=failures.nights) if failures else None,
     )
+
+
+def _build_nightly(text: NightlyText) -> Nightly:
+    return build_value(Nightly, text, cron=text.cron or "", clusters=tuple(text.clusters or ()))
 
 
 def _build_regression(text: RegressionText) -> Regression:
@@ -246,7 +250,7 @@ def load_overrides(data: bytes, *, path: str, lints: bool = True, now: int | Non
     if composed.root is None:
         return make_load_result(None, composed.problems)
     text, problems = validate_against_model(OverridesText, composed.root.data, root=composed.root, path=path)
-    findings, file = ProblemCollector(path, composed.root), text and with_history(_build_overrides(text, path))
+    findings, file = ProblemCollector(path, composed.root), with_history(_build_overrides(text, path)) if text else None
     if file is not None:
         at, names = Location(findings, ()), [entry.id for entry in file.entries]
         _lint_duplicate_ids(names, at=at.child("overrides"))
@@ -267,7 +271,7 @@ def parse_versions(versions: Iterable[bytes]) -> Iterator[Overrides]:
         if (root := parse_yaml(data, path="").root) is None or not isinstance(root.data, dict):
             return None
         text, _ = validate_against_model(OverridesText, {"version": 1, "overrides": []} | root.data, root=root, path="")
-        return text and _build_overrides(text, "")
+        return _build_overrides(text, "") if text else None
 
     for data in versions:
         parts = list(map(parse, _split_into_items(data)))
@@ -297,7 +301,8 @@ def _build_override(text: OverrideText) -> Override:
     accept = Accepted(within=limits.within, failing_runs=limits.failing_runs, failing_nights=limits.failing_nights or UNSET)
     kind, reference = next((pair for pair in text.proof or () if pair[1] is not None), ("none", ""))
     proof = Proof(kind=cast("ProofKind", kind), reference=reference)
-    return Override(**dict(text) | {"accept": accept, "proof": proof, "second_approver": text.second_approver or ""})
+    values: dict[str, Any] = {**dict(text), "accept": accept, "proof": proof, "second_approver": text.second_approver or ""}
+    return Override(**values)
 
 
 def _lint_entries(file: Overrides, now: int | None, *, at: Location) -> None:
