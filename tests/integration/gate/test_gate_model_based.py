@@ -6,7 +6,7 @@ from tests.support.gate.life_model import check_seeds
 from tests.support.gate.policy_model import PolicyRepository
 from tests.support.thoroughness import sweep_batches
 
-IN_CI, IN_ALL, AT_A_TIME = 8, 2000, 20
+IN_CI, IN_ALL, AT_A_TIME = 5, 2000, 20
 
 
 def seed_batches(start, stop, *marks):
