@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos import check_gate
+from meshkit_chaos.api import check_gate
 from tests.support.gate.gate_commands import gate_decision, imported_ci_run, imported_run
 from tests.support.gate.git_repository import commit_all, commit_and_push, git, start_repository
 from tests.support.gate.sample_project import LAX, MESH, SLOW, write_scenarios
