@@ -103,7 +103,7 @@ def test_the_printed_command_repeats_the_run(team, monkeypatch):
     assert run([*team.result["steps"][0]["command"], "--out=chaos-results/again"]) == 0
     again, job = (read_invocation_log(log.parent)[0] for log in sorted(Path("chaos-results").glob("*/invocation.jsonl")))
     assert {"--allow-writes", "--allow-cordon", "--allow-load"} <= set(job.options)
-    assert structs.replace(again, invocation=job.invocation, wall_ns=job.wall_ns, out=job.out) == job
+    assert structs.replace(again, invocation=job.invocation, wall_ns=job.wall_ns, out=job.out, ci_attempt=1) == job
 
 
 def test_a_reused_workspace_does_not_publish_an_earlier_pass(team, monkeypatch):

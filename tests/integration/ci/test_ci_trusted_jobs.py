@@ -28,6 +28,7 @@ def test_gate_opens_only_for_the_tested_commit_and_names_it(team):
     tested = team.git("rev-parse", "HEAD")
     assert team.night() == (0, 0)
     team.git("push", "--quiet", "origin", "HEAD:refs/tags/v1")
+    (team.source / "main.c").write_text("untested")
     team.push()
     team.start_job()
     assert team.ci("gate", "--subject=commit=v1") == 0
@@ -77,6 +78,7 @@ def test_head_in_the_workflow_input_is_the_pipelines_commit(team, monkeypatch, n
     team.share_history_in_directory()
     assert team.night() == (0, 0)
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    (team.source / "main.c").write_text("untested")
     monkeypatch.setenv("GITHUB_SHA", team.push("feature"))
     monkeypatch.setenv("CHAOS_SUBJECT", f"commit={name}")
     team.start_job()

@@ -247,7 +247,7 @@ def test_conflicting_copies_close_the_gate_until_the_repair(team):
 
 
 def test_repair_does_not_forget_an_announcement(team):
-    """The announced run may have failed, so only a later pass opens the gate."""
+    """The announced run may have failed, so a later pass does not open the gate."""
     team.edit("chaos-project.yaml", "git:origin#chaos-history", str(team.folder / "shared"))
     commit = team.push()
     assert (team.ci("report", str(run_night(team, "first"))), team.ci("start")) == (0, 0)
@@ -255,7 +255,8 @@ def test_repair_does_not_forget_an_announcement(team):
     announcement.write_bytes(b"{")
     repair(team)
     assert (run(["history", "verify"]), gate(team, commit)) == (0, 2)
-    assert team.ci("report", str(run_night(team, "second"))) == 0
+    assert team.ci("report", str(run_night(team, "second"))) == 2
+    assert "history invalidate" in team.log
 
 
 def test_unreachable_history_does_not_silence_a_failure(team, slack):

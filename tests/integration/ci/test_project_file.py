@@ -56,7 +56,7 @@ def test_option_beats_variable_and_variable_beats_file(monkeypatch):
 
 
 def test_policy_takes_branches_and_schedule_from_the_same_ref(team):
-    """The working tree's project file is not even parsed by a gate with --policy-ref."""
+    """The working tree's project file is not even parsed by a gate that has a trusted branch."""
     team.add_settings("branches: [main, stable]")
     team.edit("chaos-gate.yaml", "# nightly:", "nightly:")
     team.push()
@@ -64,7 +64,7 @@ def test_policy_takes_branches_and_schedule_from_the_same_ref(team):
     policy = read_policy(Path("chaos-gate.yaml"), "origin/main")
     assert (policy.branches, policy.nightly.cron) == (("main", "stable"), "17 2 * * *")
     assert run(["gate", "check", "--subject=commit=HEAD", "--policy-ref=origin/main"]) == 2
-    assert run(["gate", "check", "--subject=commit=HEAD"]) == 4
+    assert run(["gate", "check", "--subject=commit=HEAD"]) == 2
     assert run(["recover"]) == 0
 
 

@@ -34,7 +34,8 @@ class WatchedRepository(Repository):
     def run_feature_branch(self):
         self.git("checkout", "-q", "-B", "topic")
         Path("code").write_text(f"proposal {next(self.numbers)}")
-        self.git("commit", "-qam", "a proposal")
+        self.git("add", "code")
+        self.git("commit", "-qm", "a proposal")
         Path(FILES[CLUSTERS[0]]).write_text(MESH % self.rng.choice([FAST, SLOW]))
         labels = [f"--subject=commit={self.git('rev-parse', 'HEAD')}", "--subject=branch=topic", "--subject=cluster=eu"]
         self.tool("run", *labels, "--out", out := f"chaos-results/{next(self.numbers)}")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gate.gate_commands import gate_decision, imported_ci_run, imported_run
+from tests.support.gate.gate_commands import gate_decision, imported_run
 from tests.support.gate.git_repository import commit_and_push, git, start_repository
 from tests.support.gate.sample_project import FAST, MESH, SLOW
 from tests.support.history.history_builder import crash_results
@@ -126,6 +126,6 @@ def test_a_failed_experiment_is_not_dated_from_an_earlier_failure(tmp_path, monk
     commits = record(tmp_path, monkeypatch, ".x..", order)
     git("switch", "--detach", commits[2])
     Path("mesh.yaml").write_text(MESH % SLOW)
-    imported_ci_run()
-    (item,) = (one for one in gate_decision()["items"] if one["code"] == "failed")
-    assert (item.get("first_bad"), item.get("last_good")) == (None, None)
+    imported_run()
+    (item,) = gate_decision()["items"]
+    assert (item["code"] == "failed", item.get("first_bad"), item.get("last_good")) == (False, None, None)

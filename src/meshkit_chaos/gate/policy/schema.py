@@ -11,7 +11,6 @@ from typing import Annotated, Any, Final, Literal, Self
 from pydantic import Field, PlainValidator, model_validator
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.gate.overrides.model import Override
 from meshkit_chaos.gate.policy.model import (
     Alternative,
     Baseline,
@@ -374,7 +373,7 @@ class OverrideText(StrictModel):
     author: Line = required_key("The person who requests the override.", examples=["ann"])
     approver: Line = required_key("The person who approves the override. This must not be the author.", examples=["bo"])
     second_approver: Line | None = optional_key(
-        "A third person, required from the second renewal of an override.", Override.second_approver, examples=["cy"]
+        "A third person, required from the second renewal of an override.", examples=["cy"]
     )
     created: Instant = required_key("When the override was created.", examples=["2026-11-24"])
     expires: Instant = required_key("When the override expires, at most 90 days after `created`.", examples=["2026-12-01"])

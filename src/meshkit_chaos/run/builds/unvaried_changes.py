@@ -7,7 +7,7 @@ the content of a script or a program.
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -66,7 +66,7 @@ def find_unvaried_changes(
     recipe, repository, borrowed = builds.recipe, builds.repository, builds.known[old.id].borrowed
     programs = recipe.environment.members if only_members else system_programs(recipe.environment)
     named = tuple(_list_named_paths(builds, programs, recipe.sources.member_mounts if only_members else recipe.sources.inputs))
-    declared = replace(declared, sources=(*declared.sources, *named))
+    declared = structs.replace(declared, sources=(*declared.sources, *named))
     system = set(filter(declared.is_system, changed))
 
     sources = [Path(binary.path) for binary in recipe.varied if not binary.build]

@@ -121,7 +121,7 @@ def test_nightly_run_opens_gate_only_for_its_commit(agent: Agent, repository: St
     assert f"variable=commit;isOutput=true]{agent.variables['Build.SourceVersion']}" in opened["chaos_release_gate"].said
     assert "released" in opened["release"].said
 
-    agent.variables["Build.SourceVersion"] = repository.push("Change something")
+    agent.variables["Build.SourceVersion"] = repository.push_election("1400ms")
     closed = agent.run("release.yml")
     assert closed["chaos_release_gate"].failed == ["Check the release gate"]
     assert "release" not in closed

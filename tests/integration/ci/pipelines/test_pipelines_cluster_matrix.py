@@ -12,6 +12,7 @@ from tests.support.ci.pipelines.act_runner import ActRepository
 from tests.support.ci.pipelines.azure_runner import Agent
 from tests.support.ci.pipelines.github_jobs import parse_workflow_cached
 from tests.support.ci.pipelines.shipped_pipelines import CLUSTER_SETTINGS, render_user_pipelines
+from tests.support.preloaded.commands import program_path
 
 MATRIX = """version: 1
 clusters:
@@ -26,7 +27,7 @@ requirements: [{id: all, scenarios: [leader-killed], clusters: [eu-1, us-1]}]
 SECRET_LOGGING_WRAPPER = """#!/bin/sh
 file=$CHAOS_FILE_KUBECONFIG$(cat "${{KUBECONFIG:-/dev/null}}")
 echo "$2 of ${{CHAOS_CLUSTER:-$CLUSTER}} has [$file] [$MESH_TOKEN]" >> {seen}
-exec {python} -m meshkit_chaos "$@"
+exec {program} "$@"
 """
 """A script that is installed as meshkit-chaos and logs which secrets each command could read."""
 
@@ -110,7 +111,7 @@ def make_matrix_repository(folder: Path, platform: str) -> ActRepository:
     def fill(place: Path) -> None:
         assert run(["init", "--simulated", str(place)]) == 0
         (place / "chaos-gate.yaml").write_text(POLICY)
-        (place / "witness").write_text(SECRET_LOGGING_WRAPPER.format(seen=folder / "seen", python=sys.executable))
+        (place / "witness").write_text(SECRET_LOGGING_WRAPPER.format(seen=folder / "seen", program=program_path()))
         assert init_with_matrix(place, platform, "--install", 'install witness "${PATH%%:*}/meshkit-chaos"') == 0
 
     return ActRepository(folder, fill=fill)
