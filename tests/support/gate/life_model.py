@@ -1,8 +1,8 @@
 """Seeded random events in a real git repository with a history. Each gate decision must agree with ``life_oracle``.
 
-``python tests/support/gate/life_model.py 0 2000`` checks a range of seeds.
+``python -m tests.support.gate.life_model 0 2000`` checks a range of seeds.
 
-``python tests/support/gate/life_model.py 17`` prints the commands of one seed.
+``python -m tests.support.gate.life_model 17`` prints the commands of one seed.
 """
 
 import contextlib
@@ -26,7 +26,7 @@ import pytest
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.cli import app
 from meshkit_chaos.gate.decision.evidence import Announcement, PlannedRuns
-from meshkit_chaos.gate.evidence.announcements import store_announcement
+from meshkit_chaos.gate.evidence.announcements import store_announcement, store_report
 from meshkit_chaos.gate.policy.required import Place
 from meshkit_chaos.history.opening import open_history
 from tests.support.gate.life_oracle import CLUSTERS, DAY, HOUR, Commit, Life, LostJob, Override, Result, Scenario
@@ -240,7 +240,7 @@ class Repository:
         for cluster in [one for one in CLUSTERS if self.rng.random() < 0.93]:
             took, edited, in_ci = SLOW if self.rng.random() < slow else FAST, self.rng.random() < 0.1, self.rng.random() < 0.7
             url = f"https://ci.example/{next(self.numbers)}" * in_ci
-            if in_ci and self.next_commit.is_protected and self.announce(url, cluster):
+            if (is_announced := in_ci and self.next_commit.is_protected) and self.announce(url, cluster):
                 continue
             Path(FILES[cluster]).write_text(MESH % took)
             if edited:
@@ -251,6 +251,9 @@ class Repository:
                 patch.setenv("BUILD_URL", url)
                 self.record(self.tip, self.next_commit.scenarios, words, took=took, edited=edited)
             self.write(self.next_commit)
+            if is_announced:
+                with open_history(os.environ["MESHKIT_CHAOS_HISTORY"]) as history:
+                    store_report(history.store, commit=self.tip, ci_run=url, clock=SystemClock())
 
     def announce(self, url: str, cluster: str) -> bool:
         """Announce a job, and return whether it gets lost."""
@@ -278,6 +281,7 @@ class Repository:
                 self.merge_entry(f"meshkit-chaos history invalidate {slow[-1].invocation} --reason … --by … --approver …")
             elif slow[-1].took > slow[-1].scenario.limit:
                 self.tool("history", "invalidate", self.last_runs[slow[-1].invocation, slow[-1].scenario.id], "--reason=noise")
+                self.life.invalidated.add(slow[-1])
 
     def release(self) -> None:
         tested = [one.commit for one in self.life.results if self.life.commits[one.commit].is_protected][-6:]

@@ -82,6 +82,7 @@ class Life:
     lost: list[LostJob] = field(default_factory=list)
     overrides: list[Override] = field(default_factory=list)
     voided: set[str] = field(default_factory=set)
+    invalidated: set[Result] = field(default_factory=set)
 
     def broken_rules(self, build: str, now: float) -> set[int]:
         """Return the numbers of the rules that close the gate."""
@@ -129,9 +130,9 @@ class Life:
         return result.commit == build or is_found
 
     def _valid(self, required: Scenario, cluster: str) -> list[Result]:
-        """Rule 3: the results of their commits' own systems, under a test that was at least as hard as required."""
+        """Rule 3: the results of their commits' own systems, under a test at least as hard as required. Rule 8: not invalidated."""
         found = (result for result in self._of(required.lineage) if result.cluster == cluster and not result.edited)
-        return [result for result in found if result.scenario.hold >= required.hold]
+        return [result for result in found if result.scenario.hold >= required.hold and result not in self.invalidated]
 
     def _is_missed(self, job: LostJob, build: str, now: float) -> bool:
         """Rule 4: no later run answers for a lost one."""

@@ -153,11 +153,11 @@ class FilesOfCommit:
         return {SETTINGS: settings, INPUTS: hash_list(inputs), **by_top_level(files), **external}
 
     def list_test(self) -> tuple[FileList, tuple[str, ...]]:
-        """Return the test's files as they are on disk, and those of them that differ from the commit."""
+        """Return the test's files as they are on disk, and those that differ from the commit without being stamps."""
         scripts = select_scripts(self.declared, self._tracked)
         test = self.checkout.hash_files([path for path in (*self._own, *self._supplied, *scripts) if not is_outside(path)])
         edited = (path for path, digest in test.items() if digest != self._tracked.get(path, digest))
-        return test, tuple(path for path in edited if path not in self._supplied)
+        return test, tuple(path for path in edited if path not in self._supplied and not matches(path, self.declared.stamps))
 
 
 def select_scripts(declared: Declarations, tracked: FileList) -> list[str]:
