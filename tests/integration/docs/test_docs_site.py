@@ -5,7 +5,7 @@ import sys
 import threading
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -54,9 +54,13 @@ def test_common_search_terms_lead_to_the_right_page(address):
     found = {}
     with launch_chromium() as browser:
         page = browser.new_page()
+        page.goto(f"{address}/search.html?q=chaos")  # building the index takes seconds, so the page is loaded once
+        links = page.locator("#mkdocs-search-results h3 a")
+        links.first.wait_for(timeout=120_000)
         for term in SEARCHES:
-            page.goto(f"{address}/search.html?{urlencode({'q': term})}")
-            links = page.locator("#mkdocs-search-results h3 a")
+            page.locator("#mkdocs-search-results").evaluate("results => results.replaceChildren()")
+            page.locator("#mkdocs-search-query").fill(term)
+            page.locator("#mkdocs-search-query").press("End")
             links.first.wait_for(timeout=120_000)
             found[term] = [urlsplit(links.nth(rank).evaluate("link => link.href")).path.strip("/") for rank in range(3)]
     assert {term: pages for term, pages in found.items() if SEARCHES[term] not in pages} == {}

@@ -2,11 +2,13 @@
 
 import pytest
 
-from tests.support.gate.life_model import check_seeds
+from tests.support.gate.life_model import BUTTONS, check_seeds
 from tests.support.gate.policy_model import PolicyRepository
 from tests.support.thoroughness import sweep_batches
 
-IN_CI, IN_ALL, AT_A_TIME = 5, 2000, 20
+IN_ALL, AT_A_TIME = 2000, 20
+IN_CI = (17, 25, 34, 41, 71)
+"""Together, these lives have every event, and close the gate by every rule."""
 
 
 def seed_batches(start, stop, *marks):
@@ -15,17 +17,14 @@ def seed_batches(start, stop, *marks):
 
 
 @pytest.mark.parametrize(
-    "seeds",
-    [
-        *seed_batches(0, IN_CI),
-        *sweep_batches(seed_batches(IN_CI, IN_ALL, pytest.mark.nightly)),
-    ],
+    "seeds", [pytest.param(IN_CI, id="chosen"), *sweep_batches(seed_batches(0, IN_ALL, pytest.mark.nightly))]
 )
 def test_the_gate_agrees_with_the_oracle_and_has_no_dead_end(seeds):
     """The gate agrees with the oracle for every seed, and each batch includes both decisions and advice that was followed."""
     findings = check_seeds(seeds)
     assert findings.wrong == []
     assert min(findings.counts[name] for name in ("open", "closed", "followed")) > 0, findings.counts
+    assert seeds != IN_CI or findings.counts.keys() >= {*BUTTONS, "voided", "rule 3", "rule 4", "rule 5", "rule 6"}
 
 
 @pytest.mark.parametrize("seeds", [*seed_batches(18, 20), *seed_batches(20, 220, pytest.mark.nightly)])

@@ -16,6 +16,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
@@ -369,7 +370,7 @@ class Repository:
             self.release()
 
 
-def check_seeds(seeds: range, *, echo: bool = False, model: type[Repository] = Repository) -> Findings:
+def check_seeds(seeds: Iterable[int], *, echo: bool = False, model: type[Repository] = Repository) -> Findings:
     """Run the model for each seed and return the findings."""
     findings = Findings()
     people = {f"GIT_{who}_{what}": "x@example" for who in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")}

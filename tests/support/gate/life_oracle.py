@@ -130,7 +130,7 @@ class Life:
         return result.commit == build or is_found
 
     def _valid(self, required: Scenario, cluster: str) -> list[Result]:
-        """Rule 3: the results of their commits' own systems, under a test at least as hard as required. Rule 8: not invalidated."""
+        """Rules 3 and 8: the valid results of their commits' own systems, under a test at least as hard as required."""
         found = (result for result in self._of(required.lineage) if result.cluster == cluster and not result.edited)
         return [result for result in found if result.scenario.hold >= required.hold and result not in self.invalidated]
 
