@@ -65,7 +65,7 @@ def test_a_member_that_is_not_ready_in_time_misses_its_limit(sandbox, tmp_path, 
     check_verdict(sandbox, tmp_path, [], on_restart, need, limit, verdict, step)
 
 
-@pytest.mark.sample(1)
+@pytest.mark.sample("3-step5")
 @pytest.mark.parametrize(
     ("crashes", "step"),
     [
@@ -84,7 +84,8 @@ def test_a_member_that_crashes_at_once_misses_its_limit(sandbox, tmp_path, crash
         f"if [ -e ran ]; then date +%s >> tries; [ $(($(date +%s) - $(head -1 tries))) -ge {crashes} ] || exit 1; fi\n"
         ': > ran; exec "$@"'
     )
-    check_verdict(sandbox, tmp_path, ["sh", str(tmp_path / "start.sh")], "", "all", "1s", "fail", step)
+    findings = check_verdict(sandbox, tmp_path, ["sh", str(tmp_path / "start.sh")], "", "all", "1s", "fail", step)
+    assert "recover-serving" in [finding["id"] for finding in findings if finding["verdict"] == "fail"], findings
 
 
 @pytest.mark.sample(1)
@@ -125,9 +126,10 @@ def write_files(tmp_path, launcher, on_restart, need, limit, step):
 
 
 def check_verdict(sandbox, tmp_path, launcher, on_restart, need, limit, verdict, step):
-    """Run that scenario, and check its verdict."""
+    """Run that scenario, check its verdict, and return its findings."""
     write_files(tmp_path, launcher, on_restart, need, limit, step)
     _, _, stderr = sandbox.command("run", "--file", str(tmp_path / "s.yaml"), "--out", str(tmp_path / "out"), within=120)
     assert (tmp_path / "out/verdict.json").exists(), stderr
     (run,) = json.loads((tmp_path / "out/verdict.json").read_text())["runs"]
     assert (run["verdict"], bool(sandbox.left())) == (verdict, False), run["findings"]
+    return run["findings"]
