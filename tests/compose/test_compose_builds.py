@@ -9,6 +9,7 @@ import pytest
 from meshkit_chaos.environments.binaries.installed import combine_digests
 from meshkit_chaos.gate.check import file_sha256
 from meshkit_chaos.run.builds.last_release import with_last_release
+from meshkit_chaos.run.targets.prebuilt import list_images
 from meshkit_chaos.scenario.input_files import load_environment_if_valid
 from tests.support.bisect.made_up_repository import MadeUpRepository
 from tests.support.environments.compose.compose_runs import ForkingSandbox
@@ -49,6 +50,15 @@ def test_a_program_and_a_directory_are_mounted_and_their_digests_are_in_the_verd
     run = corner.run("crash")
     assert run.ended(within=180) == 0, run.said()
     assert run.verdict().binaries == {"node-1": combine_digests([file_sha256(program), file_sha256(app)])}
+
+
+def test_prebuilt_images_are_listed_with_their_revisions(tmp_path: Path) -> None:
+    """An image that one service builds is not prebuilt for another."""
+    (tmp_path / "Dockerfile").write_text("FROM local/busybox\nLABEL org.opencontainers.image.revision=9fceb02d")
+    run_checked("docker", "build", "--quiet", "--tag=local/shop", tmp_path)
+    services = "node: {image: local/shop}, db: {image: local/busybox}, web: {build: ., image: web}, job: {image: web}"
+    write_project(tmp_path, ONE_MEMBER_MESH, f"services: {{{services}}}")
+    assert list_images(load_environment_if_valid(tmp_path / "mesh.yaml")) == {"local/shop": "9fceb02d", "local/busybox": ""}
 
 
 def test_compare_runs_the_image_of_each_commit(tmp_path: Path) -> None:

@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 import yaml
 
+from meshkit_chaos.run.targets.prebuilt import list_images
+from meshkit_chaos.scenario.input_files import load_environment_file
 from tests.support.environments.cluster.cluster_access import output_of
 from tests.support.environments.cluster.echo_system import EchoSystem, step, workload
 from tests.support.paths import ROOT
@@ -25,6 +27,8 @@ def test_a_confined_account_deploys_a_kustomization_and_leaves_only_logs(namespa
     system = EchoSystem(namespace, workload(replicas=1)).describe(
         step("kill", "15s"), namespace=None, deploy={"manifests": ["k8s"]}
     )
+    image = workload()["spec"]["template"]["spec"]["containers"][0]["image"]
+    assert list_images(load_environment_file(tmp_path / "echo.yaml")) == {image: ""}  # the gate asks where it came from
     run = system.start("run", "--out", "out")
     system.wait_for_event("fault.injected")
     deployed = namespace.cluster.request("GET", "/apis/apps/v1/statefulsets")["items"]  # other tests deploy too
