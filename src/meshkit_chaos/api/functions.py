@@ -13,7 +13,7 @@ from meshkit_chaos.api.worker_tasks import hold_environment, run_job, tear_down_
 from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.gate.check import Gate, check_release, file_sha256, find_shared_history
 from meshkit_chaos.gate.evidence.commits import pin_subject
-from meshkit_chaos.gate.reading import read_policy
+from meshkit_chaos.gate.reading import fetch_refs, read_policy
 from meshkit_chaos.gate.retest import read_known_failures
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.opening import DEFAULT_HISTORY, HISTORY_VARIABLE
@@ -188,10 +188,11 @@ def check_gate(
     ).with_default_refs(policy := _required_path("policy", policy))
     build = Subject(pairs=_stringify_values(subject), members={}, digests=tuple(file_sha256(Path(file)) for file in files))
     store = _optional_str(artifacts) or os.environ.get("MESHKIT_CHAOS_ARTIFACTS") or None
-    rules = read_policy(policy, gate.policy_ref)
     with reading_project_at(gate.policy_ref):
         remote = "" if history or os.environ.get(HISTORY_VARIABLE) else find_shared_history(current_project())
-        location = _resolve_history_location(history)
+        if remote:
+            fetch_refs(policy.parent, (gate.policy_ref, gate.overrides_ref))
+        rules, location = read_policy(policy, gate.policy_ref), _resolve_history_location(history)
         decision = check_release(gate, rules, build, history=location, artifacts=store, remote=remote)
     return to_gate_decision(decision)
 

@@ -135,6 +135,7 @@ def _plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: st
         environment=path if path != first.environment and not is_outside(path) else "",
         files={name: data for name, data in files.items() if data != git.checkout.read(git.build, name)},
         description=description,
+        built_from_commit=git.policy.built_from_commit,
     )
 
 

@@ -129,7 +129,7 @@ def describe_mismatch(edited: Sequence[str], checkout: str, unconfirmed: Unconfi
         return Mismatch(f"an environment that runs {what}", "start the environment again in a clean checkout of the commit")
     if checkout:
         return Mismatch(
-            f"the files or binaries of commit {checkout[:12]}", "build them from the commit, or use `run --build COMMIT`"
+            f"the files or binaries of commit {checkout[:12]}", "check out the labelled commit, and build them there"
         )
     if edited:
         return Mismatch(

@@ -1,7 +1,7 @@
 """Tests that ``gate check`` is safe without options: it trusts neither the build's own rules nor another version's verdicts."""
 
 import sqlite3
-from contextlib import closing
+from contextlib import chdir, closing
 from pathlib import Path
 
 import pytest
@@ -29,6 +29,24 @@ def test_a_branch_cannot_raise_its_own_limit():
     git("update-ref", "-d", "refs/remotes/origin/main")
     decision = gate_decision(refs=())
     assert (decision["open"], "working tree" in decision["notes"][-1]) == (True, True)
+
+
+def test_a_clone_that_has_not_fetched_gets_the_newest_rules(tmp_path_factory, monkeypatch):
+    """The gate pulls the shared history, so it fetches the policy's branch too."""
+    origin, clone = Path.cwd(), tmp_path_factory.mktemp("clone")
+    Path("chaos-project.yaml").write_text("version: 1\nhistory: git:origin#chaos-history\n")
+    build = commit_all("Share the history")
+    git("clone", "-q", origin, clone)
+    monkeypatch.chdir(clone)
+    imported_run()
+    assert command("gate", "check", f"--subject=commit={build}").code == 0
+    for scenarios, is_open in ((("a", "b"), False), (("a",), True)):
+        with chdir(origin):
+            write_scenarios(*scenarios)
+            commit_all("Change the scenarios")
+        assert (
+            check_gate({"commit": build}).open if is_open else command("gate", "check", f"--subject=commit={build}").code == 0
+        ) == is_open
 
 
 def test_a_void_counts_once_origin_has_it():

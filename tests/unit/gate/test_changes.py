@@ -13,6 +13,7 @@ SOURCE = "".join(f"line {number}\n" for number in range(1, 21))
 BUG, FIX = ("line 5\n", "bug\n"), ("line 5\n", "fix\n")
 INSERTED_BUG, INSERTED_FIX = (("line 5\n", f"line 5\n{text}\n") for text in ("bug", "fix"))
 ELSEWHERE, BESIDE = ("line 15\n", "other\n"), ("line 6\n", "other\n")
+ABOVE = ("line 4\n", "above\n")
 SPREAD = ("--spread", "3s")
 
 
@@ -62,6 +63,10 @@ def owes_series(repo):
         pytest.param(BUG, [[ELSEWHERE], [BUG], [BUG[::-1]]], True, id="rebased and reverted"),
         pytest.param(BUG, [[FIX]], True, id="squashed with its fix"),
         pytest.param(INSERTED_BUG, [[INSERTED_FIX]], True, id="an insertion squashed with its fix"),
+        pytest.param(BUG, [[ABOVE, BESIDE], [FIX]], True, id="squashed with its fix between new neighbours"),
+        pytest.param(INSERTED_BUG, [[BESIDE], [INSERTED_FIX]], True, id="an insertion squashed before a new neighbour"),
+        pytest.param(INSERTED_BUG, [[ABOVE], [INSERTED_FIX]], True, id="an insertion squashed after a new neighbour"),
+        pytest.param(INSERTED_BUG, [[BESIDE], [ABOVE]], False, id="an insertion abandoned between other edits"),
         pytest.param(BUG, [[ELSEWHERE]], False, id="abandoned"),
         pytest.param(BUG, [[BESIDE]], False, id="abandoned beside another edit"),
     ],
@@ -102,6 +107,20 @@ def test_the_passes_of_a_squashed_fix_count_only_if_the_fix_was_merged(repo, tmp
     commit_edits(repo, "main", ELSEWHERE)
     commit_edits(repo, "main", merged)
     assert owes_series(repo) == is_owed
+
+
+def test_a_version_stamp_is_no_part_of_a_change(repo):
+    """An abandoned branch and main have both raised the version."""
+    Path("chaos-project.yaml").write_text("version: 1\nstamps: [VERSION, mesh.yaml]\n")
+    Path("VERSION").write_text("1.0\n")
+    repo.commit()
+    for branch, edit in (("feature", BUG), ("main", ELSEWHERE)):
+        Path("VERSION").write_text("1.1\n")
+        commit_edits(repo, branch, edit)
+        if branch == "feature":
+            fail(repo)
+            repo.check_out("main")
+    assert not owes_series(repo)
 
 
 def test_the_failure_of_a_branch_without_changes_is_that_of_its_base(repo):

@@ -55,6 +55,22 @@ def test_paths_that_git_does_not_have_are_found(keys, names):
     assert examine(describe(**keys)).names == names
 
 
+@pytest.mark.parametrize(
+    ("name", "script", "names"),
+    [
+        ("start.sh", 'exec python3 "$(dirname "$0")/docs/server.py"', ("docs/server.py",)),
+        ("src/start", '#!/usr/bin/env bash\ncd "${HERE}/../docs" && python3 -m server', ("docs",)),
+        ("start.sh", "exec python3 $docs/src/server.py  # not docs/server.py", ()),
+        ("start.py", "print('docs')", ()),
+    ],
+)
+def test_a_shell_script_is_part_of_the_command(repo, name, script, names):
+    """Comments, the names of variables and other languages are not searched."""
+    Path(name).write_text(script)
+    repo.commit()
+    assert examine(describe(command=["env", f"${{environment.dir}}/{name}"])).names == names
+
+
 def test_an_image_can_report_its_commit(repo, build):
     """The label or the tag names a commit, whose system is compared. Another project's revision means nothing."""
     Path("src/server.py").write_text("2")
@@ -94,7 +110,11 @@ def test_built_from_commit_applies_only_to_the_checked_out_commit(repo, line, de
     """The pipeline has not built the commit that ``run --build`` names."""
     Path("chaos-project.yaml").write_text(f"version: 1\n{line}\n")
     target = SimpleNamespace(description=describe(command=["docs/server.py"]))
-    retest = SimpleNamespace(checkout=Checkout.containing(Path()), commit=retested, files={}) if retested else None
+    retest = (
+        SimpleNamespace(checkout=Checkout.containing(Path()), commit=retested, files={}, built_from_commit=())
+        if retested
+        else None
+    )
     scenarios = load_scenarios_alone(Path("chaos-scenarios.yaml")).scenarios
     origin = {"commit": repo.commit(), "built": None, "deployed": deployed, "retest": retest}
     tested, _ = identify_tested_files(target, scenarios, "chaos-scenarios.yaml", **origin)
@@ -111,3 +131,13 @@ def test_the_printed_line_opens_the_gate(repo, build, key, branch, opens):
     Path("chaos-project.yaml").write_text(f"version: 1\n{item['remedy'].split('`')[1::2][key]}\n")
     repo.commit(branch)
     assert repo.decide(build)["open"] == opens
+
+
+def test_a_declared_part_needs_a_run_in_the_builds_checkout(repo, build):
+    """The gate does not ask for the declaration again, and the on-demand pipeline would build another commit."""
+    repo.prebuilt = ("shop:latest",)
+    repo.run()
+    Path("chaos-project.yaml").write_text("version: 1\nbuilt_from_commit: [shop]\n")
+    repo.commit()
+    (item,) = repo.decide(build)["items"]
+    assert item["remedy"].startswith(f"check out commit {build[:12]} and build shop there")

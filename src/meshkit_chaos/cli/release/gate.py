@@ -29,7 +29,7 @@ from meshkit_chaos.gate.output.data import decision_json, decision_junit
 from meshkit_chaos.gate.output.markdown import decision_markdown
 from meshkit_chaos.gate.output.text import decision_text
 from meshkit_chaos.gate.output.wording import format_headline, format_log_entry
-from meshkit_chaos.gate.reading import read_policy
+from meshkit_chaos.gate.reading import fetch_refs, read_policy
 from meshkit_chaos.gate.selftest.checks import run_self_test
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.scenario.input_files import POLICY
@@ -114,7 +114,7 @@ def check_command(
     form: str,
 ) -> int:
     """Check whether a build may be released. If the gate is closed, show why, since when, and how to open it.
-    Without --history, the project's shared history is pulled first.
+    Without --history, the project's shared history is pulled first, and the policy's branch is fetched.
 
     Exits with code 0 if the gate is open, and 1 if a failure blocks the build. Exits with code 2 if a required result is
     missing, too old or for another build, or if the policy requires nothing. Exits with code 4 if the policy is missing or
@@ -122,10 +122,12 @@ def check_command(
     """
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
     gate = gate.with_default_refs(policy)
+    remote = "" if is_given(click.get_current_context(), "history") else find_shared_history(current_project())
+    if remote:
+        fetch_refs(policy.parent, (gate.policy_ref, gate.overrides_ref))
     rules = read_policy(policy, gate.policy_ref)
     tested = TESTED in digests and not Path(TESTED).is_file()
     subject = parse_subject(stated, tuple(digest for digest in digests if not tested or digest != TESTED))
-    remote = "" if is_given(click.get_current_context(), "history") else find_shared_history(current_project())
     decision = check_release(gate, rules, subject, history=history, artifacts=artifacts, remote=remote, tested=tested)
     _print_decision(decision, form)
     if form != "text":

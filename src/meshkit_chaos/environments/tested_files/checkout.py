@@ -103,3 +103,5 @@ class Retest:
     """The files whose content differs from the commit's."""
     is_self_contained: bool
     """Whether the commit itself defines every scenario that is required of it."""
+    built_from_commit: tuple[str, ...]
+    """The protected branch's declaration, which may be newer than the commit."""

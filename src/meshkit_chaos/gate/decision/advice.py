@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.base.formatting import format_list
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun
 from meshkit_chaos.gate.decision.evidence import Build
 from meshkit_chaos.gate.decision.recent_failures import RecentFailures
@@ -74,6 +75,11 @@ def _describe_reruns(case: Case, outcome: Outcome, commands: Sequence[str]) -> s
         where = f"in a checkout of commit {build.subject.full_hash[:12]}" if build.subject.full_hash else "for this build"
         where += " with the binaries that you release" if build.subject.all_digests else ""
         return _with_commands(f"run it {where}, and {_IMPORT}", commands)
+    # `run --build` makes neither git-ignored files nor prebuilt images, and the on-demand pipeline has another checkout.
+    has_other_image = about and about.result.context.checkout and not about.result.context.edited_files
+    if build.policy.built_from_commit or has_other_image:
+        parts = format_list(build.policy.built_from_commit) or "its images and binaries"
+        return _with_commands(f"check out commit {build.subject.full_hash[:12]} and build {parts} there; then {step}", commands)
     if build.policy.environments.file and all(one.offset is None for one in outcome.reruns):
         most = max(one.runs for one in outcome.reruns)
         inputs = f"build={build.subject.full_hash[:12]}" + (

@@ -119,8 +119,8 @@ def build_decision(build: Build, rulings: Sequence[Ruling], overrides: ReviewedO
 
 
 def close_decision(decision: Decision, sentence: str, remedy: str) -> Decision:
-    """Close the gate because the history or the log may be incomplete (rule 1)."""
-    items = (*decision.items, policy_item("missing", 1, sentence, remedy))
+    """Close the gate because the history or the log may be incomplete (rule 4)."""
+    items = (*decision.items, policy_item("missing", 4, sentence, remedy))
     return structs.replace(decision, open=False, exit_code=_exit_code(items), sentence=_summarise(items), items=items)
 
 
@@ -202,7 +202,7 @@ def _summarise_item(item: Item) -> str:
     if item.simulated and item.code == "other-class":
         return f"{item.scenario} ran only in a simulated environment"
     if item.code == "failed" and item.verdict == "pass":
-        return f"{item.scenario} failed in recent nightly runs"
+        return f"{item.scenario} failed in recent runs"
     if item.code == "missing" and item.invocation:
         return f"{item.scenario} lacks one of its required results"
     if item.eased and item.code == "no-objective":

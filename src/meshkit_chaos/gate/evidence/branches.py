@@ -113,7 +113,8 @@ class Branches:
     def _unfetched(self, branch: str) -> Obstacle:
         return Obstacle(
             f"the build is on the branch {branch}, which this clone does not have",
-            f"if the build is on another branch, pass --subject branch=NAME; otherwise {_FETCH}",
+            f"if the build is on another branch, pass --subject branch=NAME; if {branch} was deleted, push its last commit "
+            f"under that name again; otherwise {_FETCH}",
             shlex.join(["git", "fetch", self._remote, f"+{branch}:{self._prefix}{branch}"]),
         )
 

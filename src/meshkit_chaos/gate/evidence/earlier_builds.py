@@ -9,7 +9,7 @@ from msgspec import structs
 
 from meshkit_chaos.base.errors import ChaosError
 from meshkit_chaos.environments.tested_files.content import declarations_of
-from meshkit_chaos.environments.tested_files.declarations import is_never_system
+from meshkit_chaos.environments.tested_files.declarations import is_never_system, matches
 from meshkit_chaos.gate.decision.cases import Case
 from meshkit_chaos.gate.decision.changes import find_carriers, is_merged
 from meshkit_chaos.gate.decision.lapses import check_failing_nights, find_first_pass
@@ -141,6 +141,7 @@ def _select_paths(change: Change, result: PastScenario) -> set[str]:
     paths = {path for diff in (change.squashed, *change.steps) for path in diff}
     if (content := result.context.content) is None:
         return {path for path in paths if not is_never_system(path)}
+    paths = {path for path in paths if not matches(path, content.scope.selection.stamps)}
     system = set(filter(declarations_of(content.scope).is_system, paths)) | (paths & {content.scope.environment_file})
     return system or {path for path in paths if path in content.scope.test_files or not is_never_system(path)}
 

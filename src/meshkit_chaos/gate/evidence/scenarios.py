@@ -50,7 +50,7 @@ class GitScenarios:
     """A cached reader of one project's files. ``build`` is the commit's hash, or empty if git does not know it."""
 
     def __init__(self, checkout: Checkout, policy: Policy, source: LimitSource, build: str) -> None:
-        self.checkout, self.source, self.build, self._policy = checkout, source, build, policy
+        self.checkout, self.source, self.build, self.policy = checkout, source, build, policy
         self.list_files = cache(lambda commit: checkout.list_commit(commit) if commit else {})
         self.load_environment = cache(checkout.load_environment)
         self.load_files = cache(self._load_scenario_files)
@@ -73,7 +73,7 @@ class GitScenarios:
             return [one for one in candidates if one.scenario.id not in ids]
 
         added = without(self.scenarios_at(self.build), (*defined, *self.scenarios_at(source.base)))
-        named = {name for one in self._policy.requirements for name in explicit_scenarios(one)}
+        named = {name for one in self.policy.requirements for name in explicit_scenarios(one)}
         # A scenario that was backported keeps the limits that were reviewed.
         reviewed = [one for one in trunk if one.scenario.id in named or without([one], added) == []]
         defined = [*defined, *without(reviewed, defined), *without(added, reviewed)]
@@ -165,7 +165,7 @@ class GitScenarios:
                     f"fix what `{shlex.join(['meshkit-chaos', 'lint', *invalid])}` reports, or list only your scenario files "
                     f"in the policy's `files`{f'; {source.why}' * bool(source.why)}",
                 )
-        for pattern in self._policy.files:
+        for pattern in self.policy.files:
             # Generated files and submodules are on disk, but not in git.
             is_on_disk = "**" not in pattern and not pattern.startswith("/") and any(self.checkout.root.glob(pattern))
             is_untracked = is_on_disk and not any(_matches_any(name, [pattern]) for name in self.list_files(source.trunk))
@@ -183,7 +183,7 @@ class GitScenarios:
 
     def _select_files(self, commit: str) -> dict[str, ScenarioFile | None]:
         """Return the files that the policy lists. Its paths are today's, so a file that no longer exists there counts too."""
-        current, patterns = self.list_files(self.source.trunk), self._policy.files
+        current, patterns = self.list_files(self.source.trunk), self.policy.files
         ids = {
             name
             for path, file in self.load_files(self.source.trunk).items()
@@ -220,7 +220,7 @@ class GitScenarios:
 
     def _is_in_other_project(self, path: str) -> bool:
         is_elsewhere = self._home is not None and nearest_project(path, self._projects) not in (None, self._home)
-        return is_elsewhere and not _matches_any(path, self._policy.files)
+        return is_elsewhere and not _matches_any(path, self.policy.files)
 
     def _was_ever_tracked(self, path: str) -> bool:
         return bool(git_output(self.checkout.root, "log", "-1", "--all", "--format=%H", "--", f":(literal){path}"))

@@ -101,7 +101,11 @@ def _with_project_defaults(policy: Policy, project: ProjectSettings) -> Policy:
     if nightly is not None and not nightly.cron:
         nightly = structs.replace(nightly, cron=project.schedule, timezone="UTC")
     policy = structs.replace(
-        policy, nightly=nightly, branches=policy.branches or project.branches, third_party=project.third_party
+        policy,
+        nightly=nightly,
+        branches=policy.branches or project.branches,
+        third_party=project.third_party,
+        built_from_commit=project.built_from_commit,
     )
     return policy.with_environments(list_environments(project))
 

@@ -143,6 +143,7 @@ class Policy(Struct, frozen=True, kw_only=True):
     environments: ProjectEnvironments = ProjectEnvironments()
     third_party: tuple[str, ...] = ()
     """The project file's entries, which also apply to the results of earlier commits."""
+    built_from_commit: tuple[str, ...] = ()
 
     def known_failures_of(self, scenario: str) -> tuple[KnownFailure, ...]:
         return tuple(one for one in self.known_failures if one.scenario == scenario)

@@ -73,7 +73,10 @@ def parse_patch(patch: bytes) -> Diff:
 
 
 def _list_edits(hunk: bytes) -> Iterator[FileEdits]:
-    """Yield each block of changed lines. A place is a removed line or an insertion point, together with its neighbours."""
+    """Yield each block of changed lines. A place is a removed line, or either side of an insertion point.
+
+    A place must stay the same if another commit edits a line next to it.
+    """
     lines = [line for line in hunk.split(b"\n") if line[:1] in (b" ", b"-", b"+")]
     old, position = [b"", b"", *(line[1:].strip() for line in lines if not line.startswith(b"+")), b"", b""], 2
     for is_context, group in groupby(lines, key=lambda line: line.startswith(b" ")):
@@ -81,10 +84,16 @@ def _list_edits(hunk: bytes) -> Iterator[FileEdits]:
         start, position = position, position + sum(not line.startswith(b"+") for line in block)
         if is_context:
             continue
-        places = [_hash(*old[index - 1 : index + 2]) for index in range(start, position)]
+        places = [old[index : index + 1] for index in range(start, position)]
+        places = places or [[*old[start - 2 : start], b"<"], [b">", *old[start : start + 2]]]
+        places = list(filter(_is_distinctive, places)) or [old[start - 2 : position + 2]]
         text = [line[:1] + line[1:].strip() for line in [line for line in block if line.startswith(b"+")] or block]
-        is_distinctive = any(re.search(rb"\w", line) for line in text)  # many changes add a blank line or a bracket
-        yield FileEdits(places=tuple(places or [_hash(*old[start - 2 : start + 2])]), texts=(_hash(*text),) * is_distinctive)
+        yield FileEdits(places=tuple(_hash(*place) for place in places), texts=(_hash(*text),) * _is_distinctive(text))
+
+
+def _is_distinctive(lines: Sequence[bytes]) -> bool:
+    """Return whether any line has a word. Many unrelated changes touch a blank line or a bracket."""
+    return any(re.search(rb"\w", line) for line in lines)
 
 
 def _hash(*lines: bytes) -> str:

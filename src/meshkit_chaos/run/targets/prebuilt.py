@@ -21,6 +21,7 @@ from meshkit_chaos.scenario.environment.model import ClientDescription, Environm
 from meshkit_chaos.verdict.tested_files import differing_paths, find_undeclared, untagged
 
 _HASH: Final = re.compile(r"(?<![0-9a-z])[0-9a-f]{7,64}(?![0-9a-z])")
+_MAX_SCRIPT_LENGTH: Final = 100_000
 _UNLISTED: Final = "the images that could not be listed"
 
 
@@ -67,13 +68,26 @@ def _find_paths_outside_git(files: FilesOfCommit, environment: EnvironmentDescri
     built = [
         checkout.name_of(folder / expand_variables(environment, one.path)) for one in environment.binaries.values() if one.build
     ]
-    existing = (path for path in _list_named_paths(environment, checkout.root) if os.path.exists(path))  # noqa: PTH110  # never raises
+    named = list(_list_named_paths(environment, checkout.root))
+    scripts = (path for path in dict.fromkeys(named) if files.has_path(checkout.name_of(path)))
+    named += [path for script in scripts for path in _list_paths_in_script(script, folder)]
+    existing = filter(os.path.exists, named)  # unlike Path.exists, it accepts any text
     names = {checkout.name_of(name) for path in existing for name in (path, path.resolve())}  # a link may lead out of git
     return sorted(
         name
         for name in names
         if not (is_outside(name) or files.has_path(name) or matches(name, (*built, *files.declared.stamps)))
     )
+
+
+def _list_paths_in_script(script: Path, folder: Path) -> Iterator[Path]:
+    """Yield what the words of a shell script may name, relative to the script or to ``folder``. It is part of the command."""
+    with suppress(OSError, ValueError), script.open(encoding="utf-8", errors="replace") as file:
+        if script.suffix == ".sh" or re.match(r"#!.*sh\b", file.readline(_MAX_SCRIPT_LENGTH)):
+            # A variable or a substitution before a slash usually holds one of the two directories.
+            text = re.sub(r"(?m)(^|\s)#.*|\$\w+|\$\{.*?\}", " ", file.read(_MAX_SCRIPT_LENGTH))
+            words = {word.strip("/") for word in re.findall(r"[\w./-]+", text)}
+            yield from (base / word for word in words for base in (script.parent, folder) if word)
 
 
 def _list_named_paths(environment: EnvironmentDescription, root: Path) -> Iterator[Path]:

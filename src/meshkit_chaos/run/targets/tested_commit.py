@@ -79,7 +79,8 @@ def identify_tested_files(
         tested = _with_build(tested, files, source)
     # A pipeline builds the commit that it has checked out, and not the one that --build names.
     is_checked_out = retest is None or retest.checkout.resolve("HEAD") == retest.commit
-    built_earlier = ("*",) if deployed else files.project.built_from_commit if is_checked_out else ()
+    declared = (*files.project.built_from_commit, *(retest.built_from_commit if retest else ()))
+    built_earlier = ("*",) if deployed else declared if is_checked_out else ()
     tested = _with_origins(tested, files, target, scenarios, built_earlier)
     return _warn(tested, third_party=files.project.third_party), find_edits
 
