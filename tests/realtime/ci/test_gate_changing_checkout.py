@@ -50,6 +50,7 @@ def write_project(*, change="true", scenarios=("first", "second"), at_start=Fals
 def test_other_changes_do_not_stop_the_run(team, gate, change):
     """Members do not get these files, or their content is the same."""
     write_project(change=change)
+    team.add_settings("built_from_commit: [dist]")
     commit = team.push()
     assert (record(RUN + commit), gate(commit)["open"]) == (0, True)
 

@@ -41,6 +41,7 @@ def test_the_gate_requires_an_upgrade_from_the_release_that_is_now_the_last(sand
     """Other new tags change nothing, and neither does a release that the run skipped."""
     policy = {"version": 1, "match": match, "requirements": [{"id": "all", "scenarios": ["trial"]}]}
     (tmp_path / "chaos-gate.yaml").write_text(json.dumps(policy))
+    (tmp_path / "chaos-project.yaml").write_text("{version: 1, third_party: [starts]}")  # the servers' own log
     for index, (version, tags) in enumerate([("0", ["v1.0"]), ("1", []), ("2", ["v1.5"]), ("2", [])]):
         write_project(tmp_path, {"from": "last-release"}, ONE, own=version)
         (tmp_path / "README.md").write_text(str(index))

@@ -119,6 +119,7 @@ def _only_checks_open_ports(case: Case, slot: Slot, own: Sequence[Classified]) -
 
 def _explain_missing(case: Case, slot: Slot) -> Outcome:
     uncounted = [one for one in case.results if slot.contains(one)]
+    uncounted = [one for one in uncounted[:1] if one.remedy] or uncounted  # then another run would not count either
     for standing, code in _UNCOUNTED_CODES.items():
         if found := next((one for one in uncounted if one.standing == standing), None):
             rule = 1 if standing == "other-build" else 3
