@@ -11,9 +11,10 @@ from meshkit_chaos.api.results import Environment, GateDecision, Result, Scenari
 from meshkit_chaos.api.worker import Worker
 from meshkit_chaos.api.worker_tasks import hold_environment, run_job, tear_down_job
 from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.base.git import update_tracking_refs
 from meshkit_chaos.gate.check import Gate, check_release, file_sha256, find_shared_history
 from meshkit_chaos.gate.evidence.commits import pin_subject
-from meshkit_chaos.gate.reading import fetch_refs, read_policy
+from meshkit_chaos.gate.reading import read_policy
 from meshkit_chaos.gate.retest import read_known_failures
 from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.opening import DEFAULT_HISTORY, HISTORY_VARIABLE
@@ -191,7 +192,8 @@ def check_gate(
     with reading_project_at(gate.policy_ref):
         remote = "" if history or os.environ.get(HISTORY_VARIABLE) else find_shared_history(current_project())
         if remote:
-            fetch_refs(policy.parent, (gate.policy_ref, gate.overrides_ref))
+            update_tracking_refs(policy.parent, (policy_ref, overrides_ref or policy_ref))
+            gate = gate.with_default_refs(policy)  # the clone may have lacked that branch
         rules, location = read_policy(policy, gate.policy_ref), _resolve_history_location(history)
         decision = check_release(gate, rules, build, history=location, artifacts=store, remote=remote)
     return to_gate_decision(decision)

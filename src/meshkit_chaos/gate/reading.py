@@ -8,8 +8,7 @@ lazy import msgspec
 lazy from msgspec import structs
 
 from meshkit_chaos.base.errors import UsageError
-from meshkit_chaos.base.git import find_origin_default, git_output, read_committed_file, run_git, safe_directory_hint
-from meshkit_chaos.base.logs import logger
+from meshkit_chaos.base.git import find_origin_default, read_committed_file, run_git, safe_directory_hint
 from meshkit_chaos.history.projects.identity import Project, area_of
 from meshkit_chaos.scenario.input_files import OVERRIDES, build_document_error, read_document
 from meshkit_chaos.scenario.project.lookup import find_project, find_project_of_policy
@@ -37,17 +36,6 @@ def find_trusted_ref(file: Path | None) -> str | None:
         return None
     file = file or find_project(Path(), ref).policy_file
     return ref if read_committed_file(file.parent, ref, f"./{file.name}") is not None else None
-
-
-def fetch_refs(folder: Path, refs: Iterable[str | None]) -> None:
-    """Update those refs that track a remote's branch. A stale one would lack a stricter policy or a revocation."""
-    names = (
-        git_output(folder, "rev-parse", "--symbolic-full-name", "--verify", "--end-of-options", ref) for ref in refs if ref
-    )
-    for name in (name for name in dict.fromkeys(names) if name.startswith("refs/remotes/")):
-        remote, _, branch = name.removeprefix("refs/remotes/").partition("/")
-        if run_git(folder, "fetch", "--quiet", "--no-tags", "--", remote, f"+refs/heads/{branch}:{name}").returncode:
-            logger.warning(f"warning: {remote}/{branch} could not be fetched, so the gate's rules may be out of date")
 
 
 def read_policy(file: Path, ref: str | None) -> Policy:

@@ -7,6 +7,10 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.api import check_gate
+from meshkit_chaos.environments.tested_files.checkout import Checkout
+from meshkit_chaos.environments.tested_files.recording import FilesOfCommit
+from meshkit_chaos.run.targets.prebuilt import find_prebuilt
+from meshkit_chaos.scenario.input_files import load_environment_file
 from tests.support.gate.gate_commands import gate_decision, imported_ci_run, imported_run
 from tests.support.gate.git_repository import commit_all, commit_and_push, git, start_repository
 from tests.support.gate.sample_project import LAX, MESH, SLOW, write_scenarios
@@ -47,6 +51,36 @@ def test_a_clone_that_has_not_fetched_gets_the_newest_rules(tmp_path_factory, mo
         assert (
             check_gate({"commit": build}).open if is_open else command("gate", "check", f"--subject=commit={build}").code == 0
         ) == is_open
+
+
+def test_a_clone_of_one_branch_gets_the_rules_of_origin(tmp_path_factory, monkeypatch):
+    """The branch has dropped a scenario."""
+    Path("chaos-project.yaml").write_text("version: 1\nhistory: git:origin#chaos-history\n")
+    write_scenarios("a", "b")
+    commit_all("Share the history")
+    git("checkout", "-qb", "pr")
+    write_scenarios("a")
+    build = commit_all("Drop a scenario")
+    git("checkout", "-q", "main")
+    git("clone", "-q", "--single-branch", "--branch=pr", Path.cwd(), clone := tmp_path_factory.mktemp("clone"))
+    monkeypatch.chdir(clone)
+    imported_run(branch="pr")
+    done = command("gate", "check", f"--subject=commit={build}")
+    assert (done.code, "BLOCKED: b " in done.out) == (2, True), done
+
+
+def test_ignored_output_behind_a_start_script_is_found():
+    """Git lists the directory for all its files."""
+    for name, text in {"start.sh": 'exec "${APP:-docs}/server"', "docs/server": ""}.items():
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).write_text(text)
+    Path("web.yaml").write_text(
+        "{version: 1, name: web, kind: process, members: [a], command: [sh, '${environment.dir}/start.sh']}"
+    )
+    commit, environment = commit_all("Add a script"), load_environment_file(Path("web.yaml"))
+    assert find_prebuilt(FilesOfCommit(Checkout.containing(Path()), commit, environment, (), ""), environment, {}).names == (
+        "docs",
+    )
 
 
 def test_a_void_counts_once_origin_has_it():

@@ -122,6 +122,9 @@ class MemoryCheckout(Checkout):
     def list_untracked(self):
         return [path for path in read_tree(self.root) if path not in self.graph.files("HEAD")]
 
+    def list_ignored(self):
+        return [IGNORED.rstrip("/")] * (self.root / IGNORED).exists()
+
     def hash_files(self, paths):
         return {path: hash_of(file.read_bytes()) if (file := self.root / path).is_file() else DELETED for path in paths}
 

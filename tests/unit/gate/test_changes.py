@@ -109,6 +109,18 @@ def test_the_passes_of_a_squashed_fix_count_only_if_the_fix_was_merged(repo, tmp
     assert owes_series(repo) == is_owed
 
 
+def test_passes_of_commits_that_the_clone_lacks_are_no_series(repo):
+    """Nothing shows that they had the failing change."""
+    failed = commit_edits(repo, "feature", BUG)
+    fail(repo)
+    repo.check_out("main")
+    passed = commit_edits(repo, "main", ELSEWHERE)
+    repo.run(*SPREAD, "--repeat", "11")
+    commit_edits(repo, "main", FIX)
+    del repo.graph.branches["feature"], repo.graph.commits[failed], repo.graph.commits[passed]
+    assert owes_series(repo)
+
+
 def test_a_version_stamp_is_no_part_of_a_change(repo):
     """An abandoned branch and main have both raised the version."""
     Path("chaos-project.yaml").write_text("version: 1\nstamps: [VERSION, mesh.yaml]\n")

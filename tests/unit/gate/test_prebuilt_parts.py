@@ -58,14 +58,19 @@ def test_paths_that_git_does_not_have_are_found(keys, names):
 @pytest.mark.parametrize(
     ("name", "script", "names"),
     [
-        ("start.sh", 'exec python3 "$(dirname "$0")/docs/server.py"', ("docs/server.py",)),
+        ("start.sh", 'exec python3 "$(dirname "$0")/docs/server.py"', ("docs",)),
+        ("start.sh", 'exec python3 "$HERE/${BUILD_DIR:-docs}/server.py"', ("docs",)),
+        ("start.sh", '. "$HERE/tools/env.sh"; exec python3 "$APP"', ("docs",)),
+        ("start.sh", "exec python3 src/docs.py --docs-only", ()),
         ("src/start", '#!/usr/bin/env bash\ncd "${HERE}/../docs" && python3 -m server', ("docs",)),
         ("start.sh", "exec python3 $docs/src/server.py  # not docs/server.py", ()),
         ("start.py", "print('docs')", ()),
     ],
 )
 def test_a_shell_script_is_part_of_the_command(repo, name, script, names):
-    """Comments, the names of variables and other languages are not searched."""
+    """So are the scripts that it names. Comments, the names of variables and other languages are not searched."""
+    Path("tools").mkdir()
+    Path("tools/env.sh").write_text("APP=$HERE/docs/server.py")
     Path(name).write_text(script)
     repo.commit()
     assert examine(describe(command=["env", f"${{environment.dir}}/{name}"])).names == names

@@ -228,7 +228,7 @@ def invalidate_command(
     except ChaosError as error:
         if approver is None:
             raise
-        logger.info(f"only the overrides file was changed, because no run could be marked: {error.message}")
+        logger.info(f"only the overrides file was changed, as is usual for an invocation or an announcement: {error.message}")
     if form == "json":
         click.echo(format_json({"mark": mark, "run": run, "counts": undo, "reason": reason.strip(), "by": by}))
     else:

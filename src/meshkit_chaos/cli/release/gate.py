@@ -7,6 +7,7 @@ import click
 from meshkit_chaos.base.clock import SystemClock, format_iso
 from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.base.escaping import one_line
+from meshkit_chaos.base.git import update_tracking_refs
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.cli.group import CommandGroup
 from meshkit_chaos.cli.history.options import HISTORY, add_history_options
@@ -29,7 +30,7 @@ from meshkit_chaos.gate.output.data import decision_json, decision_junit
 from meshkit_chaos.gate.output.markdown import decision_markdown
 from meshkit_chaos.gate.output.text import decision_text
 from meshkit_chaos.gate.output.wording import format_headline, format_log_entry
-from meshkit_chaos.gate.reading import fetch_refs, read_policy
+from meshkit_chaos.gate.reading import read_policy
 from meshkit_chaos.gate.selftest.checks import run_self_test
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.scenario.input_files import POLICY
@@ -121,10 +122,10 @@ def check_command(
     invalid.
     """
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
-    gate = gate.with_default_refs(policy)
     remote = "" if is_given(click.get_current_context(), "history") else find_shared_history(current_project())
     if remote:
-        fetch_refs(policy.parent, (gate.policy_ref, gate.overrides_ref))
+        update_tracking_refs(policy.parent, (policy_ref, overrides_ref or policy_ref))
+    gate = gate.with_default_refs(policy)
     rules = read_policy(policy, gate.policy_ref)
     tested = TESTED in digests and not Path(TESTED).is_file()
     subject = parse_subject(stated, tuple(digest for digest in digests if not tested or digest != TESTED))

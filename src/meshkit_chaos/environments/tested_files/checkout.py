@@ -59,6 +59,11 @@ class Checkout:
         """Return the files that git neither tracks nor ignores."""
         return self._lines("ls-files", "--others", "--exclude-standard", "-z")
 
+    def list_ignored(self) -> list[str]:
+        """Return the files that git ignores. A directory stands for its content."""
+        found = self._lines("ls-files", "--others", "--ignored", "--exclude-standard", "--directory", "-z")
+        return [path.rstrip("/") for path in found]
+
     def hash_files(self, paths: list[str]) -> FileList:
         """Return git's hash of each file on disk. A changed submodule has no such hash, and gets a placeholder."""
         files = [path for path in paths if (self.root / path).is_file() and path.isprintable()]

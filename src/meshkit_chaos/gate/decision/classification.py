@@ -71,7 +71,9 @@ def classify(build: Build, requirement: Requirement, examined: Examined) -> Clas
     elif not _is_identified(subject, stored) and (names := find_undeclared(stored.context.prebuilt, build.policy.third_party)):
         found = _with(found, "unproven", f"it ran with {describe_prebuilt(names).cause}")
         if names := find_undeclared(names, build.policy.built_from_commit):  # otherwise only a new run is needed
-            found = replace(found, remedy=f"{describe_prebuilt(names).hint}; merge that change, and check the gate again")
+            found = replace(
+                found, remedy=f"{describe_prebuilt(names).hint}; merge that change; `built_from_commit` then needs a new run"
+            )
     elif not stored.counts and found.standing == "counts" and found.result.verdict == "pass":
         found = _with(found, "set-aside", f"marked invalid ({next(run.invalidated for run in stored.runs if run.invalidated)})")
     if not found.is_failure:

@@ -34,7 +34,7 @@ def with_earlier_builds(sources: Sources, case: Case, failures: Sequence[PastSce
     if not (recent := [failure for failure in recent if not sources.subject.is_concerned_by(failure)]):
         return case
     results = [result for result in sources.load(query) if _has_tested_its_commit(sources, result)]
-    earlier = [result for result in results if sources.is_earlier(result) or result.invocation in sources.subject.same_content]
+    earlier = [result for result in results if _may_count_in_series(sources, result)]
     contained, successors = [], {}
     for failure in recent:
         carriers = _find_carriers(sources, failure, results)
@@ -72,6 +72,13 @@ def with_lapses(sources: Sources, case: Case) -> Case:
             passes = (examine(sources, case, one) for one in ancestors if one.objectives.get(entry.objective) != "fail")
             lapses[entry] = find_first_pass(case, entry, passes)
     return replace(case, lapses={entry: lapse for entry, lapse in lapses.items() if lapse})
+
+
+def _may_count_in_series(sources: Sources, result: PastScenario) -> bool:
+    """A commit that the clone lacks may be an ancestor. That is enough to count its failure, but not its pass."""
+    commit, build = commit_hash_of(result), sources.subject.full_hash
+    lacks_proof = result.verdict == "pass" and build and not sources.is_ancestor(commit, build)
+    return result.invocation in sources.subject.same_content or (sources.is_earlier(result) and not lacks_proof)
 
 
 def _is_of_protected_branch(sources: Sources, result: PastScenario) -> bool:

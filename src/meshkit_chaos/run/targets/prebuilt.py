@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
 from meshkit_chaos.base.errors import ChaosError
@@ -21,6 +21,7 @@ from meshkit_chaos.scenario.environment.model import ClientDescription, Environm
 from meshkit_chaos.verdict.tested_files import differing_paths, find_undeclared, untagged
 
 _HASH: Final = re.compile(r"(?<![0-9a-z])[0-9a-f]{7,64}(?![0-9a-z])")
+_SCRIPT_SUFFIXES: Final = (".sh", ".bash", "")
 _MAX_SCRIPT_LENGTH: Final = 100_000
 _UNLISTED: Final = "the images that could not be listed"
 
@@ -68,11 +69,9 @@ def _find_paths_outside_git(files: FilesOfCommit, environment: EnvironmentDescri
     built = [
         checkout.name_of(folder / expand_variables(environment, one.path)) for one in environment.binaries.values() if one.build
     ]
-    named = list(_list_named_paths(environment, checkout.root))
-    scripts = (path for path in dict.fromkeys(named) if files.has_path(checkout.name_of(path)))
-    named += [path for script in scripts for path in _list_paths_in_script(script, folder)]
-    existing = filter(os.path.exists, named)  # unlike Path.exists, it accepts any text
+    existing = filter(os.path.exists, _list_named_paths(environment, checkout.root))  # unlike Path.exists, it accepts any text
     names = {checkout.name_of(name) for path in existing for name in (path, path.resolve())}  # a link may lead out of git
+    names.update(_find_ignored_in_scripts(files, set(names)))
     return sorted(
         name
         for name in names
@@ -80,14 +79,31 @@ def _find_paths_outside_git(files: FilesOfCommit, environment: EnvironmentDescri
     )
 
 
-def _list_paths_in_script(script: Path, folder: Path) -> Iterator[Path]:
-    """Yield what the words of a shell script may name, relative to the script or to ``folder``. It is part of the command."""
-    with suppress(OSError, ValueError), script.open(encoding="utf-8", errors="replace") as file:
-        if script.suffix == ".sh" or re.match(r"#!.*sh\b", file.readline(_MAX_SCRIPT_LENGTH)):
-            # A variable or a substitution before a slash usually holds one of the two directories.
-            text = re.sub(r"(?m)(^|\s)#.*|\$\w+|\$\{.*?\}", " ", file.read(_MAX_SCRIPT_LENGTH))
-            words = {word.strip("/") for word in re.findall(r"[\w./-]+", text)}
-            yield from (base / word for word in words for base in (script.parent, folder) if word)
+def _find_ignored_in_scripts(files: FilesOfCommit, named: set[str]) -> list[str]:
+    """Return the git-ignored paths whose names occur in the shell scripts among some files, or in the scripts that those name.
+
+    A shell can compose a path in any way, so only the last part of each path is looked for.
+    """
+    checkout, tracked, text = files.checkout, files.committed.keys(), ""
+    others, found = {path for path in tracked if PurePosixPath(path).suffix in _SCRIPT_SUFFIXES} - named, named & tracked
+    while found:
+        text += "\n".join(_read_script(checkout.root / path) for path in found) + "\n"
+        others -= (found := {path for path in others if _mentions(text, path)})
+    return [path for path in checkout.list_ignored() if _mentions(text, path)] if text.strip() else []
+
+
+def _read_script(path: Path) -> str:
+    """Return a shell script without its comments, or "" for any other file."""
+    with suppress(OSError), path.open(encoding="utf-8", errors="replace") as file:
+        text = file.read(_MAX_SCRIPT_LENGTH)
+        if path.suffix in (".sh", ".bash") or re.match(r"#!.*sh\b", text):
+            return re.sub(r"(?m)(^|\s)#.*", " ", text)
+    return ""
+
+
+def _mentions(text: str, path: str) -> bool:
+    name = PurePosixPath(path).name
+    return name in text and re.search(rf"(?<![\w.${{]){re.escape(name)}(?![\w-]|\.\w)", text) is not None
 
 
 def _list_named_paths(environment: EnvironmentDescription, root: Path) -> Iterator[Path]:
