@@ -87,6 +87,10 @@ def directory_in_repository(folder: Path) -> str:
     return os.path.normpath(prefix) if inside == "true" else ""
 
 
+def is_shallow(folder: Path) -> bool:
+    return git_output(folder, "rev-parse", "--is-shallow-repository") == "true"
+
+
 def find_origin_default(folder: Path) -> str:
     """Return the default branch of the remote ``origin``, as in ``origin/main``, or "" if there is none.
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from meshkit_chaos.base.errors import CannotRun, ChaosError, HistoryProblem
 from meshkit_chaos.base.files import scratch_directory
-from meshkit_chaos.base.git import GitUnavailable, call_git, git_output, safe_directory_hint
+from meshkit_chaos.base.git import GitUnavailable, call_git, git_output, is_shallow, safe_directory_hint
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.base.redaction.credentials import without_password
 from meshkit_chaos.ci.jobs.context import JobContext
@@ -62,7 +62,7 @@ def fetch_trusted_project(job: JobContext) -> ProjectSettings:
     """Fetch the tip of the trusted branch, and return the project as it is there."""
     branch = job.require_trusted_branch()
     logger.info(f"reading the settings from origin/{branch}")
-    depth = ("--depth=1",) if _is_shallow() else ()
+    depth = ("--depth=1",) if is_shallow(Path()) else ()
     run_git_step(*_FETCH, *depth, "origin", f"+refs/heads/{branch}:refs/remotes/origin/{branch}", hint=_FETCH_HINT)
     return find_project(Path(), f"refs/remotes/origin/{branch}")
 
@@ -111,7 +111,7 @@ def fetch_source_history(history: str) -> None:
     skipped = {DEFAULT_BRANCH, history.partition("#")[2] if history.startswith("git:origin#") else DEFAULT_BRANCH}
     excluded = (*(f"^refs/heads/{name}" for name in sorted(skipped)), "^refs/tags/origin/*")
     logger.info("fetching the branches and tags")
-    depth = ("--unshallow",) if _is_shallow() else ()
+    depth = ("--unshallow",) if is_shallow(Path()) else ()
     run_git_step(*_FETCH, *depth, "--prune", "origin", "+refs/heads/*:refs/remotes/origin/*", *excluded, hint=_FETCH_HINT)
     run_git_step(*_FETCH, "origin", "+refs/tags/*:refs/tags/*", *excluded, hint=_FETCH_HINT)
     if shadows := git_output(Path(), "for-each-ref", "--format=%(refname)", "refs/tags/origin/", "refs/heads/origin/").split():
@@ -120,7 +120,7 @@ def fetch_source_history(history: str) -> None:
 
 def deepen_checkout(history: str) -> None:
     """Fetch the past commits, unless the checkout already has them."""
-    if _is_shallow():
+    if is_shallow(Path()):
         fetch_source_history(history)
 
 
@@ -133,10 +133,6 @@ def inside_checkout(ref: str, folder: Path) -> Iterator[None]:
         run_git_step("worktree", "add", "--quiet", "--detach", str(root), ref)
         with contextlib.chdir(root / prefix):
             yield
-
-
-def _is_shallow() -> bool:
-    return git_output(Path(), "rev-parse", "--is-shallow-repository") == "true"
 
 
 _ARTIFACTS_VARIABLE: Final = "MESHKIT_CHAOS_ARTIFACTS"

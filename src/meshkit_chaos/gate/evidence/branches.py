@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.base.git import git_output
-from meshkit_chaos.gate.evidence.commits import full_hash, is_shallow
+from meshkit_chaos.base.git import git_output, is_shallow
+from meshkit_chaos.gate.evidence.commits import full_hash
 from meshkit_chaos.gate.policy.model import DEFAULT_PROTECTED_BRANCHES, Policy
 from meshkit_chaos.gate.policy.required import LimitSource, Obstacle
 

@@ -98,10 +98,6 @@ def build_ancestry_check(folder: Path) -> Callable[[str, str], bool]:
     return is_ancestor
 
 
-def is_shallow(folder: Path) -> bool:
-    return git_output(folder, "rev-parse", "--is-shallow-repository") == "true"
-
-
 def commit_date(commit: str, folder: Path) -> int:
     """Return a commit's date in nanoseconds since the epoch, or 0 if git does not know the commit."""
     seconds = git_output(folder, "show", "--no-patch", "--no-show-signature", "--format=%ct", commit)

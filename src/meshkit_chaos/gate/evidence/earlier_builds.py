@@ -58,12 +58,7 @@ def with_lapses(sources: Sources, case: Case) -> Case:
     results = newest_first(sources.load(ResultQuery(scenarios=case.ids, invalidated=True))) if entries else ()
     results = tuple(result for result in results if _has_tested_its_commit(sources, result))
     # Whereas a failure of a deleted branch counts unless the build is known to lack it, a pass needs proof.
-    ancestors = [
-        result
-        for result in reversed(results)
-        if sources.is_earlier(result)
-        and (sources.is_ancestor(commit_hash_of(result), sources.subject.full_hash) or _is_of_protected_branch(sources, result))
-    ]
+    ancestors = [result for result in reversed(results) if sources.is_earlier(result) and _is_known_ancestor(sources, result)]
     lapses = {}
     for entry in entries:
         if entry.is_intermittent:
@@ -81,8 +76,9 @@ def _may_count_in_series(sources: Sources, result: PastScenario) -> bool:
     return result.invocation in sources.subject.same_content or (sources.is_earlier(result) and not lacks_proof)
 
 
-def _is_of_protected_branch(sources: Sources, result: PastScenario) -> bool:
-    return not (branch := branch_of(result)) or sources.policy.protects(branch)
+def _is_known_ancestor(sources: Sources, result: PastScenario) -> bool:
+    is_protected = not (branch := branch_of(result)) or sources.policy.protects(branch)
+    return is_protected or sources.is_ancestor(commit_hash_of(result), sources.subject.full_hash)
 
 
 def _has_tested_its_commit(sources: Sources, result: PastScenario) -> bool:
@@ -118,12 +114,8 @@ def _find_merged_results(sources: Sources, failure: PastScenario, results: Seque
         commit, is_later = commit_hash_of(result), branch_of(result) == branch_of(failure) and result.at > failure.at
         if not is_later or sources.subject.is_concerned_by(result) or sources.is_ancestor(commit, sources.subject.full_hash):
             continue
-        change = _load_change(sources, commit, ())
-        if (
-            change
-            and (paths := _select_paths(change, result))
-            and is_merged(change, paths, _read_build_side(sources, change, paths))
-        ):
+        paths = _select_paths(change, result) if (change := _load_change(sources, commit, ())) else set()
+        if change and paths and is_merged(change, paths, _read_build_side(sources, change, paths)):
             found.append(result)
     return found
 

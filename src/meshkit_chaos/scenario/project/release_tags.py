@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.base.errors import CannotRun
-from meshkit_chaos.base.git import git_output
+from meshkit_chaos.base.git import git_output, is_shallow
 from meshkit_chaos.scenario.environment.settings import LAST_RELEASE
 
 _VERSION: Final = re.compile(r"[vV]?\d+(\.\d+)*(\.post\d+|\+[\w.]+)?")
@@ -17,7 +17,7 @@ _PRE_RELEASE: Final = re.compile(r"(?i)[\d*][-._]?((alpha|beta|rc|pre|dev|snapsh
 
 def list_releases(root: Path, pattern: str, *, head: str) -> list[str]:
     """Return the matching tags in the history of ``head``, highest version first. Raises CannotRun if there are none."""
-    if git_output(root, "rev-parse", "--is-shallow-repository") == "true":
+    if is_shallow(root):
         raise CannotRun(
             f"the last release cannot be found, because {root} is a shallow clone",
             hint="run `git fetch --unshallow --tags`; in CI, generate the pipelines again with `pipelines init`",
