@@ -68,7 +68,7 @@ def test_the_gate_pulls_the_shared_history_first(tmp_path, monkeypatch):
     local = ("--policy-ref", "origin/main", "--history", "chaos-history")
     assert gate_decision(refs=local)["open"]
     Path(remote).rename(f"{remote}.away")
-    assert [item["rule"] for item in gate_decision()["items"]] == [0, 1]
+    assert [item["rule"] for item in gate_decision()["items"]] == [0, 4]
     Path(f"{remote}.away").rename(remote)
     assert blocking_codes() == {"a": "failed"}
 
