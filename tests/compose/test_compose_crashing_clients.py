@@ -1,5 +1,7 @@
 """Tests with clients and sidecars that crash when their server is down."""
 
+import re
+
 import pytest
 
 from meshkit_chaos.verdict.journal import events as ev
@@ -91,7 +93,8 @@ def test_a_crash_loop_after_the_run_is_dirty(corner: ForkingSandbox, member: str
         run = corner.run("trial")
         assert run.ended(within=300) == (3 if looping else 0), run.said()
         if looping:
-            assert f"{looping} keeps crashing" in " ".join(run.said().split())
+            # The verification may fall between two restarts, and then need not watch for the loop.
+            assert re.search(rf"dirty +{looping} (keeps crashing|is down)", run.said()), run.said()
             run_checked(*compose, "up", "--detach", "--force-recreate", "--timeout=0")
             assert corner.command("recover", "mesh", "--wait=2m", within=200)[0] == 0
             corner.wait_for_watchdog()
