@@ -43,7 +43,7 @@ realtime: $(VENV)/.ci  ## The tests that wait for real processes by the clock.
 	$(PYTEST) -n 4 $(BY_FILE) -m "not punctual" $(or $(FILES),tests/$@)
 
 punctual: $(VENV)/.ci  ## The few tests of that tier that need an idle machine.
-	$(PYTEST) -n 2 -m punctual $$(grep -rl --include='test_*.py' mark.punctual tests)
+	$(PYTEST) -n 2 -m punctual $(or $(FILES),$$(grep -rl --include='test_*.py' mark.punctual tests))
 
 compose: $(VENV)/.ci  ## The tests on a Docker Engine. Needs root.
 	$(PYTEST) -n 4 $(BY_TEST) $(or $(FILES),tests/$@)

@@ -16,7 +16,7 @@ from syrupy.assertion import SnapshotAssertion
 
 from meshkit_chaos.cli import reduce_gc_frequency
 from meshkit_chaos.run import request as run_request
-from tests.support.thoroughness import examples, omitted_cases, thorough
+from tests.support.thoroughness import SAMPLE_PROBLEM, examples, omitted_cases, thorough
 
 NO_SKIPS = "MESHKIT_CHAOS_NO_SKIPS"
 FOREIGN_CGROUP_REASON = (
@@ -87,6 +87,8 @@ def pytest_collection() -> Generator[None, object, object]:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Derive the seeds of in-process runs from the test's name. Random seeds sometimes repeat an injection offset."""
+    if problem := item.stash.get(SAMPLE_PROBLEM, ""):  # xdist would bury an error during collection in tracebacks
+        pytest.fail(problem, pytrace=False)
     run_request.secrets = SimpleNamespace(randbelow=random.Random(item.name).randrange)
 
 

@@ -11,11 +11,12 @@ THOROUGH: Final = "MESHKIT_CHAOS_THOROUGH"
 """Set it to 1 for all cases and examples."""
 SWEEP: Final = "MESHKIT_CHAOS_SWEEP"
 """A number that chooses which tenth of each long sweep of seeds ``make nightly`` runs."""
+SAMPLE_PROBLEM: Final = pytest.StashKey[str]()
 _LEAST: Final = 3
 
 
 def thorough() -> bool:
-    return bool(os.environ.get(THOROUGH))
+    return os.environ.get(THOROUGH, "") not in ("", "0")
 
 
 def examples(full_count: int) -> int:
@@ -34,15 +35,30 @@ def sweep_batches[T](batches: Sequence[T]) -> Sequence[T]:
 
 
 def omitted_cases(items: Iterable[pytest.Item]) -> set[pytest.Item]:
-    """Return the cases that are marked ``nightly`` or are outside their ``sample``. Every test must keep a case."""
+    """Return the cases that are marked ``nightly`` or are outside their ``sample``. A wrong choice makes its test fail."""
     omitted = set()
-    for test, group in groupby(sorted(items, key=_test_of), key=_test_of):
+    for _, group in groupby(sorted(items, key=_test_of), key=_test_of):
         cases = list(group)
-        kept = _sample([case for case in cases if not case.get_closest_marker("nightly")])
-        if not kept:
-            raise pytest.UsageError(f"{test} would never run in CI: put a case in its sample, or move it to tests/soak")
+        if problem := _find_problem(cases):
+            kept, cases[0].stash[SAMPLE_PROBLEM] = cases[:1], problem
+        else:
+            kept = _sample([case for case in cases if not case.get_closest_marker("nightly")])
         omitted |= set(cases) - set(kept)
     return omitted
+
+
+def _find_problem(cases: Sequence[pytest.Item]) -> str:
+    ids = [_id_of(case) for case in cases if not case.get_closest_marker("nightly")]
+    if not ids:
+        return "every case is marked nightly, so CI would never run this test: unmark one, or move it to tests/soak"
+    marker = cases[0].get_closest_marker("sample")
+    unknown = [name for name in (marker.args if marker else ()) if isinstance(name, str) and name not in ids]
+    is_complete = not cases[0].config.getoption("lf", default=False)  # --last-failed collects only some cases
+    return f"the sample names {unknown}, but the cases are {ids}" if unknown and is_complete else ""
+
+
+def _id_of(case: pytest.Item) -> str:
+    return case.callspec.id if hasattr(case, "callspec") else ""
 
 
 def _test_of(case: pytest.Item) -> str:
@@ -58,4 +74,4 @@ def _sample(cases: Sequence[pytest.Item]) -> Sequence[pytest.Item]:
         case [int(count)]:
             return [cases[number * len(cases) // count] for number in range(count)]
         case ids:
-            return [case for case in cases if case.callspec.id in ids]
+            return [case for case in cases if _id_of(case) in ids]

@@ -40,11 +40,11 @@ def test_a_matrix_runs_its_sample_unless_the_run_is_thorough(tmp_path, thorough,
     assert "".join(line[-2] for line in listed if line.startswith("test_suite.py::")) == cases
 
 
-def test_a_test_that_would_never_run_is_an_error(tmp_path):
-    """A renamed case must not silently empty a sample."""
-    done = run_suite(tmp_path, MATRICES.replace('sample("d")', 'sample("e")'))
-    assert done.returncode == pytest.ExitCode.USAGE_ERROR
-    assert "test_named" in done.stderr
+def test_a_wrong_choice_of_cases_fails_its_test(tmp_path):
+    """A renamed case must not silently leave a sample, and every test needs a case that runs."""
+    done = run_suite(tmp_path, MATRICES.replace('sample("d")', 'sample("d", "e")').replace(', "b"]', "]"))
+    assert done.returncode == pytest.ExitCode.TESTS_FAILED
+    assert ("names ['e']" in done.stdout, "every case is marked nightly" in done.stdout) == (True, True)
 
 
 def test_a_unit_test_cannot_start_a_process(tmp_path):

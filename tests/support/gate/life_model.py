@@ -32,6 +32,7 @@ from meshkit_chaos.gate.policy.required import Place
 from meshkit_chaos.history.opening import open_history
 from tests.support.gate.life_oracle import CLUSTERS, DAY, HOUR, Commit, Life, LostJob, Override, Result, Scenario
 from tests.support.gate.sample_project import FAST, LAX, MESH, POLICY, SCENARIO, SCENARIOS, SLOW, STRICT
+from tests.support.seeds import parse_seeds
 
 PROJECT = """version: 1
 clusters: [{id: eu, environment: mesh.yaml}, {id: us, environment: us.yaml}]
@@ -392,10 +393,8 @@ def check_seeds(seeds: Iterable[int], *, echo: bool = False, model: type[Reposit
 
 
 def main(model: type[Repository]) -> None:
-    numbers = [int(word) for word in sys.argv[1:]]
-    found = check_seeds(
-        range(*numbers) if numbers[1:] else range(numbers[0], numbers[0] + 1), echo=not numbers[1:], model=model
-    )
+    seeds = parse_seeds()
+    found = check_seeds(seeds, echo=len(seeds) == 1, model=model)
     sys.stdout.write("\n".join([*found.wrong, f"{dict(found.counts)}, wrong: {len(found.wrong)}\n"]))
     sys.exit(bool(found.wrong))
 

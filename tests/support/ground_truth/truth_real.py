@@ -24,6 +24,7 @@ from typing import Any
 from tests.support.ground_truth.truth_cases import MEMBERS, NEEDS, URL, Case, case_of
 from tests.support.ground_truth.truth_laws import Result, Tally, truth_of
 from tests.support.ground_truth.truth_oracle import Injection, Span, fewer_than, merged
+from tests.support.seeds import parse_seeds
 
 MEMBER_PROGRAM = Path(__file__).with_name("truth_member.py")
 _SLACK = 0.12
@@ -195,7 +196,7 @@ def _injections(journal: Sequence[Mapping[str, Any]], logs: Mapping[str, list[li
 
 if __name__ == "__main__":
     tally = Tally()
-    for seed in range(*map(int, sys.argv[1:])):
+    for seed in parse_seeds():
         with tempfile.TemporaryDirectory() as temporary:
             if (result := run_case(Director(case_of(seed, real=True), Path(temporary)))) is not None:
                 tally.add(result)

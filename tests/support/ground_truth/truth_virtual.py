@@ -26,6 +26,7 @@ from tests.support.ground_truth.truth_cases import MEMBERS, URL, Case, case_of
 from tests.support.ground_truth.truth_laws import LEAST_DECIDED, Result, Tally, truth_of
 from tests.support.ground_truth.truth_prometheus import TrueConnection, TruePrometheus
 from tests.support.ground_truth.truth_system import LEVER_TIME, TrueSystem
+from tests.support.seeds import parse_seeds
 
 _MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None  # a run syncs its journal a dozen times
 
@@ -137,10 +138,9 @@ def _explain(seed: int) -> str:
 
 
 if __name__ == "__main__":
-    numbers = [int(word) for word in sys.argv[1:]]
-    if len(numbers) == 1:
-        sys.stdout.write(_explain(*numbers) + "\n")
+    if len(seeds := parse_seeds()) == 1:
+        sys.stdout.write(_explain(seeds[0]) + "\n")
     else:
-        found = check_seeds(range(*numbers))
+        found = check_seeds(seeds)
         sys.stdout.write(f"{found}\n")
         sys.exit(bool(found.wrong) or found.decided < LEAST_DECIDED)
