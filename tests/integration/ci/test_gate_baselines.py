@@ -15,6 +15,7 @@ def test_later_releases_are_no_baseline(team, gate, times, code, hotfix):
     commits = []
     for version, (old, new) in enumerate(zip(("1500ms", *times), times, strict=False)):
         team.edit("simulated-mesh.yaml", f"election: {old}", f"election: {new}")
+        (team.source / "main.c").write_text(str(version))  # versions with the same content would be one build
         commits.append(team.push())
         record(f"{NIGHT} --repeat=7 --subject=version={version}")
     team.git("checkout", "--quiet", commits[1])

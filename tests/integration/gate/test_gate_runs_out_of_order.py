@@ -77,12 +77,12 @@ def test_a_side_run_that_fails_is_no_regression(tmp_path, monkeypatch, late_run)
         (".x", (1, 0), "", "fail", True),
         ("x.", (1, 0), "", "pass", True),
         ("x", (0,), ".", "fail", False),
-        (".", (0,), "x", "fail", True),
+        (".", (0,), "x", "pass", True),
         ("x", (), ".", "no result", True),
     ],
 )
 def test_a_badge_and_the_metrics_show_the_newest_commit(tmp_path, monkeypatch, history, order, uncommitted, status, has_passed):
-    """The badge follows the gate, which counts a failure with uncommitted work, but no pass."""
+    """The badge follows the gate, which counts no local run with uncommitted work."""
     record(tmp_path, monkeypatch, history, order)
     if uncommitted:
         Path("mesh.yaml").write_text(MESH % SPEEDS[uncommitted])
