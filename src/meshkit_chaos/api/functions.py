@@ -191,11 +191,10 @@ def check_gate(
     store = _optional_str(artifacts) or os.environ.get("MESHKIT_CHAOS_ARTIFACTS") or None
     with reading_project_at(gate.policy_ref):
         remote = "" if history or os.environ.get(HISTORY_VARIABLE) else find_shared_history(current_project())
-        if remote:
-            update_tracking_refs(policy.parent, (policy_ref, overrides_ref or policy_ref))
-            gate = gate.with_default_refs(policy)  # the clone may have lacked that branch
+        unfetched = update_tracking_refs(policy.parent, (policy_ref, overrides_ref or policy_ref)) if remote else ""
+        gate = gate.with_default_refs(policy)  # the clone may have lacked that branch
         rules, location = read_policy(policy, gate.policy_ref), _resolve_history_location(history)
-        decision = check_release(gate, rules, build, history=location, artifacts=store, remote=remote)
+        decision = check_release(gate, rules, build, history=location, artifacts=store, remote=remote, unfetched=unfetched)
     return to_gate_decision(decision)
 
 

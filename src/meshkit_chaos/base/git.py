@@ -101,25 +101,26 @@ def find_origin_default(folder: Path) -> str:
     return next((row.split()[-1].removeprefix("refs/remotes/") for row in rows if row.split()[0] in names), "")
 
 
-def update_tracking_refs(folder: Path, refs: Sequence[str | None]) -> None:
-    """Fetch the branches that remote-tracking refs follow, and warn of each failure. Other refs are left alone.
+def update_tracking_refs(folder: Path, refs: Sequence[str | None]) -> str:
+    """Fetch the branches that remote-tracking refs follow, and leave other refs alone. Return why that failed, or else "".
 
     None stands for the default branch of ``origin``, which a clone of a single branch may lack.
     """
-    names = {
-        git_output(folder, "rev-parse", "--symbolic-full-name", "--verify", "--end-of-options", ref) for ref in refs if ref
-    }
-    if None in refs:
-        default = find_origin_default(folder)
-        head = "" if default else git_output(folder, "ls-remote", "--symref", "origin", "HEAD")
-        if found := re.match(r"ref: refs/heads/(\S+)", head):
-            default = f"origin/{found[1]}"
-            run_git(folder, "symbolic-ref", "refs/remotes/origin/HEAD", f"refs/remotes/{default}")
+    query = ("rev-parse", "--symbolic-full-name", "--verify", "--end-of-options")
+    names = {git_output(folder, *query, ref) for ref in refs if ref}
+    if None in refs and git_output(folder, "config", "--get", "remote.origin.url"):
+        if not (default := find_origin_default(folder)):
+            if (head := run_git(folder, "ls-remote", "--symref", "origin", "HEAD")).returncode:
+                return "the default branch of origin cannot be determined"
+            if found := re.match(r"ref: refs/heads/(\S+)", os.fsdecode(head.stdout)):
+                default = f"origin/{found[1]}"
+                run_git(folder, "symbolic-ref", "refs/remotes/origin/HEAD", f"refs/remotes/{default}")
         names |= {f"refs/remotes/{default}"} if default else set()
     for name in sorted(name for name in names if name.startswith("refs/remotes/")):
         remote, _, branch = name.removeprefix("refs/remotes/").partition("/")
         if run_git(folder, "fetch", "--quiet", "--no-tags", "--", remote, f"+refs/heads/{branch}:{name}").returncode:
-            logger.warning(f"warning: {remote}/{branch} could not be fetched, and may be out of date")
+            return f"{remote}/{branch} cannot be fetched, so it may be out of date"
+    return ""
 
 
 @contextmanager

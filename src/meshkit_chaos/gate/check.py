@@ -219,12 +219,13 @@ def check_release(
     remote: str = "",
     is_pulled: bool = False,
     tested: bool = False,
+    unfetched: str = "",
 ) -> Decision:
     """Decide whether the build may be released, and store the decision in the history and the gate log.
 
     The shared history ``remote`` is pulled first, unless it ``is_pulled`` already. With ``tested``, the build consists of the
     commit and the binaries that were last tested on it. Raises UsageError if the subject lacks the commit or digest that the
-    policy's ``match`` asks for.
+    policy's ``match`` asks for. ``unfetched`` is why the rules' branch could not be fetched, which closes the gate.
     """
     file = gate.load_overrides_file()
     if tested and (not subject.commit or subject.all_digests):
@@ -250,8 +251,8 @@ def check_release(
                 f"no result with the label commit={subject.commit} recorded a binary",
                 hint="use `match: commit` for an environment that deploys no binaries",
             )
-        if problem:
-            decision = close_decision(decision, problem, "make sure that `meshkit-chaos history pull` works, and try again")
+        if problem := problem or unfetched:
+            decision = close_decision(decision, problem, "get `git fetch` and `meshkit-chaos history pull` to work")
         if outdated:
             decision = close_decision(decision, outdated, "run `meshkit-chaos history rebuild` with write access")
         decision = structs.replace(decision, ci_run=ci_run_url(os.environ), project=detect_project())

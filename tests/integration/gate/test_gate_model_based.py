@@ -8,7 +8,9 @@ from tests.support.thoroughness import sweep_batches
 
 IN_ALL, AT_A_TIME = 2000, 20
 IN_CI = (17, 25, 34, 41, 71)
-"""Together, these lives have every event, and close the gate by every rule."""
+"""Together, these lives use every merge button and a void, and close the gate by rules 3 to 6. Each takes seconds, so the
+other seeds run at night.
+"""
 
 
 def seed_batches(start, stop, *marks):

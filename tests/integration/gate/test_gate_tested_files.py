@@ -59,6 +59,8 @@ def test_the_gate_pulls_the_shared_history_first(tmp_path, monkeypatch):
     git("init", "-q", "--bare", remote := str(tmp_path / "state/origin.git"))
     git("remote", "add", "origin", remote)
     imported_run()
+    assert [item["rule"] for item in gate_decision()["items"]] == [0, 4], "the policy's branch cannot be fetched"
+    git("push", "-q", "origin", "main")
     assert gate_decision()["open"]
     with monkeypatch.context() as teammate:
         teammate.setenv("MESHKIT_CHAOS_HISTORY", str(tmp_path / "state/theirs"))

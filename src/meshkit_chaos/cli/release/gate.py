@@ -123,13 +123,14 @@ def check_command(
     """
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
     remote = "" if is_given(click.get_current_context(), "history") else find_shared_history(current_project())
-    if remote:
-        update_tracking_refs(policy.parent, (policy_ref, overrides_ref or policy_ref))
+    unfetched = update_tracking_refs(policy.parent, (policy_ref, overrides_ref or policy_ref)) if remote else ""
     gate = gate.with_default_refs(policy)
     rules = read_policy(policy, gate.policy_ref)
     tested = TESTED in digests and not Path(TESTED).is_file()
     subject = parse_subject(stated, tuple(digest for digest in digests if not tested or digest != TESTED))
-    decision = check_release(gate, rules, subject, history=history, artifacts=artifacts, remote=remote, tested=tested)
+    decision = check_release(
+        gate, rules, subject, history=history, artifacts=artifacts, remote=remote, tested=tested, unfetched=unfetched
+    )
     _print_decision(decision, form)
     if form != "text":
         logger.info(format_headline(decision))
